@@ -2,7 +2,8 @@
 
 use greylag_protocol::{
     duration::{DURATION_FORM, parse_duration, write_duration},
-    state::Materialization,
+    state::{LookBack, Materialization, TimeOfDay},
+    text::zone::Zone,
 };
 use serde::{Deserialize, Serialize};
 
@@ -41,16 +42,112 @@ pub(crate) struct MaterializedDocument {
     refresh_every: Option<Interval>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     incremental_by: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    refresh_at: Vec<TimeText>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    time_zone: Option<ZoneText>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    look_back: Option<LookBackText>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unique_key: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    partition_by: Vec<String>,
 }
 
 impl From<MaterializedDocument> for Materialization {
-    fn from(MaterializedDocument { source, refresh_every, incremental_by }: MaterializedDocument) -> Self {
-        Self { source, every_ms: refresh_every.map(|every| every.0), incremental_by }
+    fn from(document: MaterializedDocument) -> Self {
+        let mut materialization = Self {
+            source: document.source,
+            every_ms: document.refresh_every.map(|every| every.0),
+            incremental_by: document.incremental_by,
+            refresh_at: document.refresh_at.into_iter().map(|time| time.0).collect(),
+            time_zone: None,
+            look_back: document.look_back.map(|distance| distance.0),
+            unique_key: document.unique_key,
+            partition_by: document.partition_by,
+        };
+        materialization.set_zone(document.time_zone.map_or(Zone::UTC, |zone| zone.0));
+        materialization
     }
 }
 
 impl From<Materialization> for MaterializedDocument {
-    fn from(Materialization { source, every_ms, incremental_by }: Materialization) -> Self {
-        Self { source, refresh_every: every_ms.map(Interval), incremental_by }
+    fn from(materialization: Materialization) -> Self {
+        Self {
+            time_zone: materialization.time_zone.is_some().then(|| ZoneText(materialization.find_zone())),
+            source: materialization.source,
+            refresh_every: materialization.every_ms.map(Interval),
+            incremental_by: materialization.incremental_by,
+            refresh_at: materialization.refresh_at.into_iter().map(TimeText).collect(),
+            look_back: materialization.look_back.map(LookBackText),
+            unique_key: materialization.unique_key,
+            partition_by: materialization.partition_by,
+        }
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+struct TimeText(TimeOfDay);
+
+impl TryFrom<String> for TimeText {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        TimeOfDay::parse(&text).map(Self).ok_or_else(|| format!("must be {}", TimeOfDay::FORM))
+    }
+}
+
+impl From<TimeText> for String {
+    fn from(TimeText(time): TimeText) -> Self {
+        time.to_string()
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+struct ZoneText(Zone);
+
+impl TryFrom<String> for ZoneText {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Zone::parse_setting(&text).map(Self).ok_or("must be a time zone such as `Europe/Madrid`")
+    }
+}
+
+impl From<ZoneText> for String {
+    fn from(ZoneText(zone): ZoneText) -> Self {
+        zone.write_setting()
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(try_from = "NumberOrText", into = "String")]
+struct LookBackText(LookBack);
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum NumberOrText {
+    Number(u64),
+    Text(String),
+}
+
+impl TryFrom<NumberOrText> for LookBackText {
+    type Error = String;
+
+    fn try_from(given: NumberOrText) -> Result<Self, String> {
+        match given {
+            NumberOrText::Number(count) => Ok(Self(LookBack::Count(count))),
+            NumberOrText::Text(text) => {
+                LookBack::parse(&text).map(Self).ok_or_else(|| format!("must be {}", LookBack::FORM))
+            }
+        }
+    }
+}
+
+impl From<LookBackText> for String {
+    fn from(LookBackText(distance): LookBackText) -> Self {
+        distance.to_string()
     }
 }

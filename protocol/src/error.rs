@@ -110,6 +110,9 @@ codes! {
     ContractBreached 3016 "23514" Permanent "the rows of a refresh breach the view's contract, and were not published" "see system.contracts; correct the data or the contract";
     WriteConflict 3017 "40001" Transient "a table or its materialized view has changed while it was being written" "try again";
     TableTooLarge 3018 "54011" Permanent "the definition of a table exceeds a limit" "read it through a view or a file with fewer columns; see docs/sources.md";
+    DuplicateKey 3019 "23505" Permanent "the rows of a materialized view repeat its unique key" "add columns to UNIQUE KEY, or make the query return each key once";
+    NullValue 3020 "23502" Permanent "a column that is declared NOT NULL would get NULL" "give the column a value or a default";
+    TextTooLong 3021 "22001" Permanent "a text is longer than its column allows" "shorten it, or declare the column as `text`";
     // 4xxx: the mesh.
     NotAMember 4001 "28000" Permanent "the node is not a current member" "it was removed, or belongs to another mesh; to join again, start it with a new token from `greylag token create`";
     ForeignCertificate 4002 "28000" Permanent "the certificate was not issued by this mesh's CA" "check that the node's data directory belongs to this mesh";

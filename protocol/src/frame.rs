@@ -13,9 +13,9 @@ use crate::{
 };
 
 /// ALPN for members at the newest protocol level, which follows the dot. Requires a client certificate.
-pub const ALPN_MESH: &[u8] = b"greylag/2.13";
+pub const ALPN_MESH: &[u8] = b"greylag/2.14";
 /// The same for nodes that are not members yet.
-pub const ALPN_JOIN: &[u8] = b"greylag-join/2.13";
+pub const ALPN_JOIN: &[u8] = b"greylag-join/2.14";
 
 /// With this header an edge names its mesh to a Flight SQL server, which refuses its own.
 pub const MESH_HEADER: &str = "greylag-mesh";

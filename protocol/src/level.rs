@@ -39,7 +39,9 @@ impl Level {
     pub const RELAYS: Self = Self(12);
     /// Join tokens can admit nodes that only run stages, and pools can be declared.
     pub const COMPUTING: Self = Self(13);
-    pub const NEWEST: Self = Self::COMPUTING;
+    /// Statements can write tables. Materialized views can have a key, partitions, times of day and a time zone.
+    pub const WRITES: Self = Self(14);
+    pub const NEWEST: Self = Self::WRITES;
 }
 
 /// The level of a mesh whose log states none.

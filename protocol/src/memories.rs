@@ -93,6 +93,25 @@ impl Reassignment {
     }
 }
 
+/// Selects the memories that an administrator deletes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Erasure {
+    /// The id of their owner, or of the person for whom their owner acts.
+    pub id: String,
+    /// Without an organisation, the id counts in all of them.
+    pub organisation: Option<String>,
+}
+
+impl Erasure {
+    /// Whether it covers the owner with these parts, as [`write_owner`] lists them.
+    pub fn covers(&self, parts: &[Option<String>]) -> bool {
+        let [organisation, _kind, id, person, ..] = parts else { return false };
+        let has_id = [id, person].into_iter().flatten().any(|id| *id == self.id);
+        has_id && (self.organisation.is_none() || self.organisation == *organisation)
+    }
+}
+
 impl ControlState {
     /// The owner under which this mesh stores a principal's memories. Older nodes know no issuer.
     pub fn name_memory_owner(&self, principal: &Principal) -> String {

@@ -1,12 +1,12 @@
 //! The options of a session.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    connection::WeakConnection, dialect::StatementDialect, ids::QueryId, resume::ResumePoint, text::zone::Zone,
-    trace::TraceParent, transaction::WeakTransaction,
+    connection::WeakConnection, dialect::StatementDialect, ids::QueryId, name::TableName, resume::ResumePoint,
+    text::zone::Zone, trace::TraceParent, transaction::WeakTransaction,
 };
 
 /// Settings that a client may choose for its statements (`SET greylag.*`).
@@ -63,6 +63,10 @@ pub struct SessionOptions {
     /// Set if a model has written the statement. Only this process can know that.
     #[serde(skip)]
     pub written_by: Option<ModelTask>,
+    /// The versions that these tables have for this session alone, such as rows that are staged and not yet committed.
+    /// Only this process can set them.
+    #[serde(skip)]
+    pub own_versions: BTreeMap<TableName, String>,
 }
 
 impl SessionOptions {
@@ -104,6 +108,7 @@ impl Default for SessionOptions {
             wide_decimals: None,
             trace: None,
             written_by: None,
+            own_versions: BTreeMap::new(),
             resume: ResumePoint::default(),
             described: None,
             transaction: WeakTransaction::default(),

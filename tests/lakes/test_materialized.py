@@ -18,16 +18,13 @@ from deltalake import DeltaTable, write_deltalake
 from api import Api, Reply
 from iceberg_tables import NAMESPACE, Iceberg, create_catalog
 from manual import list_examples
-from mesh import Refusal, Source
+from mesh import Refusal
 from places import Disk
 from processes import PATIENCE_SECONDS, wait_for
+from stored_views import await_run, create, declare_marts, declare_shop, drop_all, read_delta, renew_database
 
 # The largest run writes 400 MB, with an unoptimised build on a busy machine.
 LARGE_RUN_SECONDS = 400
-ORDERS = """
-CREATE TABLE orders (id INTEGER, day DATE, region TEXT, total INTEGER);
-INSERT INTO orders VALUES (1, '2020-01-01', 'north', 10), (2, '2020-01-02', 'south', 20), (3, '2020-01-02', 'north', 30);
-"""
 TICKETS = """
 SET search_path = lakes, public;
 CREATE EXTENSION IF NOT EXISTS citext;
@@ -54,47 +51,14 @@ permit (principal, action, resource);
 
 @pytest.fixture
 def shop(mesh, tmp_path):
-    """Runs SQL in the source `shop`."""
-    with closing(sqlite3.connect(tmp_path / "shop.db")) as database:
-        database.executescript(ORDERS)
-        with mesh.declare(Source("shop", "sqlite", {"path": str(tmp_path / "shop.db")}, "disk")):
-            yield database.executescript
-            drop_all(mesh)
+    with declare_shop(mesh, tmp_path) as run:
+        yield run
 
 
 @pytest.fixture
 def marts(mesh, shop, tmp_path):
-    (folder := tmp_path / "marts").mkdir()
-    text = list_examples("materialized-views.md", "yaml")[0].replace("/srv/marts", str(folder))
-    mesh.apply("marts.yaml", text + "labels: {site: cloud}\n")
-    mesh.await_sources({"marts"})
-    yield folder
-    drop_all(mesh)
-    mesh.rows("DROP SOURCE marts")
-
-
-def drop_all(mesh):
-    for name in mesh.column("SELECT name FROM system.materialized_views ORDER BY name DESC"):
-        mesh.rows(f"DROP MATERIALIZED VIEW {name}")
-    for name in mesh.column("SELECT DISTINCT name FROM system.contracts"):
-        mesh.run("drop", "contract", name)
-
-
-def await_run(mesh, name, seconds=PATIENCE_SECONDS):
-    """Its error."""
-    sql = f"SELECT error FROM system.materialized_views WHERE name = '{name}' AND state IN ('ready', 'failed')"
-    return wait_for(f"a run of {name}", lambda: mesh.column(sql), seconds)[0]
-
-
-def create(mesh, name, rest, seconds=PATIENCE_SECONDS):
-    mesh.rows(f"CREATE OR REPLACE MATERIALIZED VIEW {name} {rest}")
-    assert await_run(mesh, name, seconds) is None
-
-
-def read_delta(path, options=None):
-    return sorted(
-        tuple(row.values()) for row in DeltaTable(path, storage_options=options).to_pyarrow_table().to_pylist()
-    )
+    with declare_marts(mesh, tmp_path) as folder:
+        yield folder
 
 
 def test_the_pipeline_of_the_manual(mesh, shop, marts):
@@ -154,10 +118,7 @@ def test_stored_values_compare_as_in_their_database(mesh, marts, database):
             assert found.fetchall() == expected.fetchall(), sql
 
     database.execute(TICKETS)
-    # A changed source has its tables read at once.
-    source = mesh.call_json("GET", "/v1/resources/source/db")
-    mesh.call_json("PUT", "/v1/resources", source | {"options": source["options"] | {"connections_max": "4"}})
-    wait_for("the table", lambda: mesh.rows_or_error("SELECT id FROM db.lakes.tickets", ["GL1002", "GL3001"]))
+    renew_database(mesh, "tickets")
     promises = "columns: {u: uuid, b: jsonb}, checks: {known: e >= 'low'}"
     mesh.apply("contract.yaml", f"{{kind: Contract, name: greylag.views.v, {promises}}}")
     create(mesh, "u", "INCREMENTAL BY id AS SELECT * FROM db.lakes.tickets")

@@ -70,7 +70,7 @@ def test_memories_are_private_whatever_policies_permit(mesh, table, scribe):
     assert scribe.recall("goosewing") == ["plan"] and len(scribe.read_texts()) == 2
     for other in (Agent(mesh, *who) for who in [*others, ["scribe", "--role", "admin"]]):
         assert other.recall("goosewing") == other.read_texts() == []
-        for sql in ["notes.memories", "notes.memories FOR VERSION AS OF 2", "notes.memories WHERE text::int = 1"]:
+        for sql in ["notes.memories", "notes.memories WHERE text::int = 1"]:
             assert mesh.rows(f"SELECT count(*) FROM {sql}", other.token) == [(0,)]
         other.remember(plan="another")
         assert other.call("/forget", all=True) == {"forgotten": 1}
@@ -162,6 +162,26 @@ def test_what_is_forgotten_leaves_the_disk(mesh, tmp_path, scribe):
         scribe.call("/forget", id="plan")
         wait_for("the cleaning", lambda: all(b"goosewing" not in read_if_there(file) for file in table.rglob("*.*")))
         assert files and scribe.read_texts() == [("other", "stays")]
+
+
+def test_no_statement_reads_a_forgotten_memory_in_a_past_version(mesh, table, scribe):
+    scribe.remember(plan="goosewing")
+    scribe.call("/forget", id="plan")
+    for token in (scribe.token, None):
+        assert "GL2003" in mesh.error("SELECT text FROM notes.memories FOR VERSION AS OF 1", token)
+
+
+def test_an_administrator_erases_memories_and_old_ones_expire(mesh, tmp_path, scribe):
+    helper, other = Agent(mesh, "agent:helper", "--acts-for", "scribe"), Agent(mesh, "agent:other")
+    with declare_notes(mesh, tmp_path) as table:
+        for agent in (scribe, helper, other):
+            agent.remember(plan="goosewing")
+        assert "GL2003" in mesh.error("DROP MEMORIES OF 'other'", scribe.token)
+        assert mesh.column("DROP MEMORIES OF 'scribe' IN ORGANISATION 'lab'") == ["0 memories dropped"]
+        assert mesh.column("DROP MEMORIES OF 'scribe'") == ["2 memories dropped"]
+        assert [agent.recall() for agent in (scribe, helper, other)] == [[], [], ["plan"]]
+    with declare_notes(mesh, tmp_path, ", memory_ttl: 1 second"):
+        wait_for("the expiry", lambda: read_delta(table) == [])
 
 
 def read_if_there(file):

@@ -24,6 +24,7 @@ use greylag_protocol::{
     state::{StatementCost, ViewQuery, Views},
     statement::{BatchStream, Session, SessionOptions, StageOutput},
     step::{Step, StepTimes},
+    text::zone::Zone,
 };
 use serde::{Deserialize, Serialize};
 
@@ -62,11 +63,13 @@ pub struct NestedView {
     pub owner: Option<Principal>,
     /// Whether the query reads the view's stored table, which has no other rows than the view.
     pub is_stored: bool,
+    /// The time zone in which the query is computed, unless that is the session's.
+    pub zone: Option<Zone>,
 }
 
 impl NestedView {
     pub fn new(described: RequestedTable, version: u64, query: References) -> Self {
-        Self { described, version, query, owner: None, is_stored: false }
+        Self { described, version, query, owner: None, is_stored: false, zone: None }
     }
 }
 
@@ -430,6 +433,20 @@ pub trait GenericPlan: Send + Sync {
     fn cores(&self) -> Cores;
 }
 
+/// How the rows of a query follow the column by which a materialized view is incremental.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Growth {
+    /// Sets of columns, by position, each of which has different values in all rows.
+    pub keys: Vec<Vec<usize>>,
+    /// Whether new input moves rows to greater values of the column, so that only a key can find their former copies.
+    pub needs_key: bool,
+    /// Whether a row depends on the rows before it, which is why none of them may be replaced later.
+    pub has_window: bool,
+    /// The one column of a table with which the column rises, if the query reads that table in no other place.
+    pub origin: Option<(TableName, String)>,
+}
+
 /// The query engine.
 #[async_trait]
 pub trait QueryEngine: Send + Sync + 'static {
@@ -461,6 +478,11 @@ pub trait QueryEngine: Send + Sync + 'static {
     /// themselves do not have these. It may compute for long.
     fn list_logical_types(&self, _request: &PlanRequest) -> Result<Vec<(usize, String)>> {
         Ok(Vec::new())
+    }
+    /// Finds out how a query's rows follow the column at this position. Fails with GL6002 if new rows of its tables
+    /// can change rows that have smaller values in that column. It may compute for long.
+    fn trace_growth(&self, _request: &PlanRequest, _column: usize) -> Result<Growth> {
+        Ok(Growth::default())
     }
     /// Plans a statement that [`Self::parse`] has returned.
     async fn plan(&self, request: &PlanRequest) -> Result<Arc<dyn ExecutablePlan>>;

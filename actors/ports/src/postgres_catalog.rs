@@ -14,7 +14,7 @@ const DECLARATIONS: &str = include_str!("postgres_catalog.txt");
 pub const TIME_ZONES: &str = "pg_catalog.pg_timezone_names";
 
 /// Tables that are not always empty.
-const FILLED: [&str; 36] = [
+const FILLED: [&str; 37] = [
     "information_schema.character_sets",
     "information_schema.columns",
     "information_schema.foreign_key_columns",
@@ -36,6 +36,7 @@ const FILLED: [&str; 36] = [
     "pg_catalog.pg_index",
     "pg_catalog.pg_indexes",
     "pg_catalog.pg_keywords",
+    "pg_catalog.pg_matviews",
     "pg_catalog.pg_namespace",
     "pg_catalog.pg_object_definitions",
     "pg_catalog.pg_relation_facts",

@@ -15,13 +15,19 @@ use greylag_cluster::environment::Cores;
 use greylag_governance::identity::key::require;
 use greylag_protocol::{
     MeshError, QueryId, Result,
+    apply::ApplyRequest,
     sql::{AdminCommand, Listing},
     state::{Description, Resource, ResourceId, Scope},
     statement::{AdminCall, AdminReply, RunningStatement, Session, StatementInfo},
 };
 use uuid::Uuid;
 
-use super::{materialized::refresh_view, metadata::resolve_commented};
+use super::{
+    materialized::{adopt_zone, refresh_view},
+    memory_owners::erase_memories,
+    metadata::resolve_commented,
+    view_users::{list_dropped_with, plan_renaming},
+};
 use crate::{coordinator::statements::Statements, task::computed};
 
 /// Returns the query that `SHOW` stands for.
@@ -76,6 +82,36 @@ pub async fn run(service: &Statements, session: &Session, command: AdminCommand)
             let name = resolve_commented(&service.coordinator().await?, session, on, name).await?;
             set_comment(service, session, name, text).await?
         }
+        AdminCommand::DropWithUsers { view, if_exists } => {
+            require(&session.principal, Scope::Manage)?;
+            let id = ResourceId::View(view.clone());
+            match (exists(service, session, &id).await?, if_exists) {
+                (true, _) => {
+                    let dropped = list_dropped_with(&service.ctx.mesh.state(), &view);
+                    let names: Vec<String> = dropped.iter().map(ToString::to_string).collect();
+                    apply_together(service, session, ApplyRequest::new(Vec::new(), dropped, false)).await?;
+                    format!("{} dropped", names.join(", "))
+                }
+                (false, true) => format!("there is no {id}"),
+                (false, false) => return Err(MeshError::invalid_resource(format!("there is no {id}"))),
+            }
+        }
+        AdminCommand::RenameView { from, to } => {
+            require(&session.principal, Scope::Manage)?;
+            let id = ResourceId::View(from.clone());
+            if !exists(service, session, &id).await? {
+                return Err(MeshError::invalid_resource(format!("there is no {id}")));
+            }
+            if exists(service, session, &ResourceId::View(to.clone())).await? {
+                return Err(MeshError::invalid_resource(format!("view {to} exists already")));
+            }
+            apply_together(service, session, plan_renaming(&service.ctx.mesh.state(), &from, &to)?).await?;
+            format!("{id} renamed to {to}")
+        }
+        AdminCommand::EraseMemories(erasure) => {
+            require(&session.principal, Scope::Manage)?;
+            format!("{} memories dropped", erase_memories(&service.ctx, session, erasure).await?)
+        }
         AdminCommand::Refresh { view, extent } => {
             require(&session.principal, Scope::Manage)?;
             format!("view {view} refreshed: {} rows", refresh_view(&service.ctx, session, &view, extent).await?)
@@ -102,6 +138,7 @@ pub async fn run(service: &Statements, session: &Session, command: AdminCommand)
 async fn put_resource(service: &Statements, session: &Session, mut resource: Resource) -> Result<String> {
     if let Resource::View(view) = &mut resource {
         view.sql = translate_view(service, session, view.sql.clone()).await?;
+        adopt_zone(&service.ctx.mesh.state(), session, view);
     }
     let id = resource.id();
     Ok(match call_admin(service, session, AdminCall::put(resource)).await? {
@@ -132,6 +169,14 @@ async fn set_comment(service: &Statements, session: &Session, name: String, text
         if is_empty { AdminCall::DeleteResource { id } } else { AdminCall::put(Resource::Description(description)) };
     call_admin(service, session, call).await?;
     Ok(format!("comment on {name} {}", if is_set { "set" } else { "removed" }))
+}
+
+/// Makes all changes of a request, or none.
+async fn apply_together(service: &Statements, session: &Session, request: ApplyRequest) -> Result<()> {
+    match call_admin(service, session, AdminCall::ApplyResources(Box::new(request))).await? {
+        AdminReply::AppliedAll(report) => report.refusal.map_or(Ok(()), |(_, error)| Err(error)),
+        _ => Err(MeshError::internal("the changes were not reported")),
+    }
 }
 
 async fn exists(service: &Statements, session: &Session, id: &ResourceId) -> Result<bool> {

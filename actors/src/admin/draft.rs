@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     QueryId, Result,
+    state::Views,
     statement::{Session, StatementInfo},
 };
 use uuid::Uuid;
@@ -17,7 +18,7 @@ use crate::{
         statements::Statements,
     },
     policy::port::{Decided, Rehearsal, decide_in},
-    ports::planner::{Catalog, References},
+    ports::planner::{Catalog, Growth, PlanRequest, References},
     task::computed,
 };
 
@@ -78,18 +79,42 @@ impl QueryChecker {
         Statements::new(ctx.clone()).plan(&self.session, sql, None).await
     }
 
+    /// See [`crate::ports::planner::QueryEngine::trace_growth`]. Returns `None` if only an edge can tell the columns of
+    /// a table.
+    pub(super) async fn trace_growth(&self, sql: String, views: Views, column: usize) -> Result<Option<Growth>> {
+        let ctx = self.coordinator.ctx.clone();
+        let draft = self.draft.clone().unwrap_or_else(|| self.draft_present_state());
+        let checker = Self { draft: Some(draft.clone()), ..self.clone() };
+        let tracing = async move {
+            let engine = &checker.coordinator.ctx.engine;
+            let sql = engine.expand(&sql, &views)?.unwrap_or(sql);
+            let request = checker.request_plan(&draft, &sql).await?;
+            request.map(|request| engine.trace_growth(&request, column)).transpose()
+        };
+        computed(&ctx.computing, Cores::One, "planning", (), tracing).await
+    }
+
     /// Returns the present state as a draft if any source has `user_role`. A statement would need the
     /// caller's role there, and the view would get only the columns of that role.
     fn draft_without_roles(&self) -> Option<Arc<Draft>> {
+        self.coordinator.ctx.mesh.state().sources.values().find(|source| source.spec.has_user_roles())?;
+        Some(self.draft_present_state())
+    }
+
+    fn draft_present_state(&self) -> Arc<Draft> {
         let ctx = &self.coordinator.ctx;
-        let state = ctx.mesh.state();
-        state.sources.values().find(|source| source.spec.has_user_roles())?;
-        let rehearsal = Rehearsal::for_draft(state, ctx.environment.clock.unix_ms());
-        Some(Arc::new(Draft { rehearsal, catalog: self.get_catalog() }))
+        let rehearsal = Rehearsal::for_draft(ctx.mesh.state(), ctx.environment.clock.unix_ms());
+        Arc::new(Draft { rehearsal, catalog: self.get_catalog() })
     }
 
     /// Returns `None` if only an edge can tell the columns of a table.
     async fn plan_in_draft(&self, draft: &Draft, sql: &str) -> Result<Option<StatementInfo>> {
+        let Some(request) = self.request_plan(draft, sql).await? else { return Ok(None) };
+        let plan = self.coordinator.ctx.engine.plan(&request).await?;
+        Ok(Some(StatementInfo { query: None, schema: plan.schema(), parameters: plan.parameters() }))
+    }
+
+    async fn request_plan(&self, draft: &Draft, sql: &str) -> Result<Option<PlanRequest>> {
         let ctx = &self.coordinator.ctx;
         let references = self.resolve(sql).await?;
         let request = decision::request(QueryId(Uuid::nil()), &self.session, &references)?;
@@ -101,7 +126,6 @@ impl QueryChecker {
             Decided::Permitted(grant) => grant,
             Decided::Denied(_, error) => return Err(error),
         };
-        let plan = ctx.engine.plan(&planning::request(&self.coordinator, &self.session, &references, &grant)).await?;
-        Ok(Some(StatementInfo { query: None, schema: plan.schema(), parameters: plan.parameters() }))
+        Ok(Some(planning::request(&self.coordinator, &self.session, &references, &grant)))
     }
 }

@@ -6,19 +6,20 @@ use std::{sync::Arc, time::Duration};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     ids::RESERVED_NAMES,
+    level::Level,
     messages::control::TableName,
     state::{Command, ControlState, Extent, ResourceId, RunCommand, Schedule, View, qualify_view},
     statement::Session,
 };
 use tokio::time::{sleep, timeout};
 
-use super::done;
+use super::{done, draft::QueryChecker};
 use crate::{
     NodeCtx,
     audit::AuditSubject,
     coordinator::statements::TIMEOUT_MAX,
     management::{Manager, recorded::recorded},
-    scheduler::{INTERVAL_MS_MIN, erase_table, find_growing},
+    scheduler::{INTERVAL_MS_MIN, choose_key, erase_table, find_growing},
 };
 
 /// How often `REFRESH` looks whether its run has ended. Runs do not change the epoch, so nothing announces their end.
@@ -35,6 +36,7 @@ pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()>
             shared.name
         ));
     }
+    how.set_zone(how.find_zone());
     // An organisation can read and change the files of its sources.
     let is_fit =
         |name: &str| state.is_writable(name) && state.find_organisation(name) == state.find_organisation(&view.name);
@@ -60,7 +62,32 @@ pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()>
             "`{table}` cannot be materialized: with `user_role` its rows depend on who reads them"
         ));
     }
-    find_growing(&query.columns.0, how.incremental_by.as_deref()).map(drop)
+    find_growing(&query.columns.0, how)?;
+    choose_key(&query.columns.0, how, None).map(drop)
+}
+
+/// Refuses an incremental view whose increments would give other rows than its query. One that is stored like this
+/// already can be applied again, and is refreshed in full.
+pub(super) async fn check_increments(checker: &QueryChecker, state: &ControlState, view: &View) -> Result<()> {
+    let (Some(how), Some(query)) = (&view.materialized, &view.query) else { return Ok(()) };
+    let Some(growing) = find_growing(&query.columns.0, how)? else { return Ok(()) };
+    let stored = state.views.get(&view.name).map(|stored| &stored.value).filter(|stored| stored.sql == view.sql);
+    if stored.and_then(|stored| stored.materialized.as_ref()).is_some_and(|stored| stored.has_same_rows(how)) {
+        return Ok(());
+    }
+    let Some(growth) = checker.trace_growth(query.text.clone(), state.views.clone(), growing).await? else {
+        return Ok(());
+    };
+    choose_key(&query.columns.0, how, Some((growing, &growth))).map(drop)
+}
+
+/// Gives a view that a statement declares without a time zone that of the session.
+pub(super) fn adopt_zone(state: &ControlState, session: &Session, view: &mut View) {
+    if let Some(how) = view.materialized.as_mut().filter(|how| how.time_zone.is_none())
+        && state.level >= Level::WRITES
+    {
+        how.set_zone(session.options.find_zone());
+    }
 }
 
 /// Deletes the table that a view had in the state `before`, unless the view is still stored in it.

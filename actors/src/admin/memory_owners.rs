@@ -1,15 +1,16 @@
-//! Migrates the owners of memories that were stored below protocol level 10, when an owner had no issuer.
+//! What administrators do with the memories of others: they erase them, and migrate the owners of those that were stored
+//! below protocol level 10, when an owner had no issuer.
 //!
 //! The rows do not say which credential has written them. Memories that are in doubt therefore stay with the mesh's own
 //! principals, whose credentials only administrators issue, until an administrator names their issuer.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use greylag_protocol::{
     MeshError, Result, SourceName,
     level::Level,
-    memories::Reassignment,
+    memories::{Erasure, Reassignment},
     messages::write::{WriteReply, WriteRequest, WriteStep},
     principal::attribute,
     state::{BearerToken, Command, Condition, Governance, Resource, Trigger},
@@ -17,10 +18,35 @@ use greylag_protocol::{
 };
 
 use super::done;
-use crate::{NodeCtx, coordinator::edges::write_table};
+use crate::{
+    NodeCtx,
+    audit::AuditSubject,
+    coordinator::edges::write_table,
+    management::{check_admin, recorded::recorded},
+};
 
 /// Time limit of one call. Each file is committed separately, so another call continues the work.
 const TIME_MAX: Duration = Duration::from_secs(600);
+
+/// Deletes the memories of a principal, and returns their number.
+pub(super) async fn erase_memories(ctx: &Arc<NodeCtx>, session: &Session, erasure: Erasure) -> Result<u64> {
+    ctx.mesh.catch_up().await?;
+    let allowed = check_admin(&session.principal);
+    let subject = AuditSubject::new("drop memories", &erasure.id);
+    let own = ctx.clone();
+    recorded(ctx, session, subject, async move {
+        // A refusal is raised only here, so that the audit log records it.
+        allowed?;
+        let Some(table) = own.mesh.state().find_memory_table() else { return Ok(0) };
+        let request =
+            WriteRequest { writer: own.mesh.id(), table: table.table, step: WriteStep::EraseMemories(erasure) };
+        match write_table(&own, &SourceName::new(table.source)?, request, stream::empty().boxed(), TIME_MAX).await? {
+            WriteReply::Changed { deleted } => Ok(deleted),
+            _ => Err(MeshError::internal("an edge has not said how many memories it deleted")),
+        }
+    })
+    .await
+}
 
 /// Returns the number of memories that have moved. Triggers that watch them move with them.
 pub(super) async fn reassign_memories(

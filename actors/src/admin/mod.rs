@@ -23,6 +23,7 @@ mod sources;
 mod tokens;
 mod trial;
 mod view_changes;
+mod view_users;
 mod views;
 mod why;
 

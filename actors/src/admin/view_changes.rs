@@ -13,7 +13,11 @@ use greylag_protocol::{
     state::{ControlState, Resource, View, ViewQuery},
 };
 
-use super::{draft::QueryChecker, materialized::complete_view, views::planned};
+use super::{
+    draft::QueryChecker,
+    materialized::{check_increments, complete_view},
+    views::planned,
+};
 use crate::{
     context::NodeCtx,
     coordinator::{Coordinator, catalog::core::CatalogView},
@@ -44,6 +48,7 @@ pub(super) async fn plan_view(checker: &QueryChecker, state: &ControlState, decl
         },
     };
     complete_view(state, &mut view)?;
+    check_increments(checker, state, &view).await?;
     if kept_sharing.is_some() {
         view.sharing = kept_sharing;
     } else if view.sharing.is_some() {

@@ -15,7 +15,7 @@ use greylag_protocol::{
     level::Level,
     messages::{
         edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest},
-        write::{WriteReply, WriteRequest, WriteStep},
+        write::{WriteReply, WriteRequest},
     },
     schema::SourceSchema,
     source_role::Privileges,
@@ -351,15 +351,14 @@ pub async fn write_table(
     within: Duration,
 ) -> Result<WriteReply> {
     await_link(ctx, source).await;
-    let state = ctx.mesh.state();
-    let needed = if matches!(request.step, WriteStep::Reassign(_)) { Level::GOVERNANCE } else { Level::RESULTS };
-    let edge = nearest(ctx, source).into_iter().find(|edge| state.find_level_of(*edge) >= needed);
+    // An earlier release would drop what other programs have set on the table.
+    let edge = find_writer(ctx, source, Level::WRITES).or_else(|| find_writer(ctx, source, request.step.level()));
     let edge =
         edge.ok_or_else(|| MeshError::new(ErrorCode::NoEdge, "no edge can write to it").of_source(source.clone()))?;
     if edge == ctx.node {
         return local_edge(ctx, source)?.write(request, rows, within).await;
     }
-    let columns = if let WriteStep::Stage(staging) = &request.step { Some(staging.columns.0.clone()) } else { None };
+    let columns = request.step.find_sent_columns().cloned();
     let request = EdgeRequest::Write { source: source.clone(), epoch: require_present(ctx, edge), request };
     let (mut writer, mut reader) = begin_call(ctx, edge, request, within).await?;
     // If the edge stops reading, its reply says why.
@@ -381,6 +380,17 @@ pub async fn write_table(
         (EdgeReply::Written(reply), ()) => Ok(reply),
         _ => Err(reject_reply("Write", source, edge)),
     }
+}
+
+/// Returns whether a live edge of the source takes the write steps of this level.
+pub async fn can_write_at(ctx: &NodeCtx, source: &SourceName, level: Level) -> bool {
+    await_link(ctx, source).await;
+    find_writer(ctx, source, level).is_some()
+}
+
+fn find_writer(ctx: &NodeCtx, source: &SourceName, level: Level) -> Option<NodeId> {
+    let state = ctx.mesh.state();
+    nearest(ctx, source).into_iter().find(|edge| *edge == ctx.node || state.supports_level(*edge, level))
 }
 
 async fn begin_call(

@@ -10,7 +10,7 @@ use greylag_protocol::{
     Result,
     frame::FrameKind,
     ipc::{Decoder, encode_schema},
-    messages::write::{WriteReply, WriteRequest, WriteStep},
+    messages::write::{WriteReply, WriteRequest},
 };
 use tokio::sync::mpsc;
 
@@ -22,10 +22,10 @@ pub(super) async fn serve_write(
     reader: &mut FrameReader,
     time: Duration,
 ) -> Result<WriteReply> {
-    let WriteStep::Stage(staging) = &request.step else {
+    let Some(columns) = request.step.find_sent_columns() else {
         return edge.write(request, stream::empty().boxed(), time).await;
     };
-    let (mut decoder, (sender, receiver)) = (Decoder::new(&encode_schema(&staging.columns.0)?)?, mpsc::channel(1));
+    let (mut decoder, (sender, receiver)) = (Decoder::new(&encode_schema(columns)?)?, mpsc::channel(1));
     let receiving = async move {
         loop {
             let (kind, payload) = reader.expect_one_of(&[FrameKind::Batch, FrameKind::Trailer]).await?;

@@ -15,7 +15,7 @@ use greylag_protocol::{
     level::Level,
     messages::control::TableName,
     schema::{Dialect, SourceSchema, TableSchema, WireSchema},
-    state::{CACHE_TTL, ControlState, Input, InputOrigin, JOIN_KEYS, Organisation, Publication, Role, View},
+    state::{ControlState, Input, InputOrigin, Organisation, Publication, Role, View},
 };
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
@@ -101,21 +101,13 @@ fn find_table<'a>(schema: &'a SourceSchema, name: &TableName) -> Option<&'a Tabl
 
 fn digest_table(state: &ControlState, schema: &SourceSchema, table: &TableSchema) -> Option<String> {
     let spec = &state.sources.get(&schema.source)?.spec;
-    let place: Vec<_> = spec.options.iter().filter(|(option, _)| !is_tuning(option)).collect();
+    let place = spec.list_placing_options();
     // The definition of a PostgreSQL table begins with its oid, which a new table of the same name does not have.
     let oid = if schema.dialect == Dialect::Postgres { table.definition.split('/').next() } else { None };
     let mut facts = vec![json!(spec.kind), json!(place), json!(oid)];
     // A sealed URL can be replaced without a change of the options.
     facts.extend(state.find_sealed(&schema.source, "url").map(|url| json!(url.id)));
     Some(digest_json(&facts.into()))
-}
-
-/// Whether an option is known to have no part in which rows a source has.
-fn is_tuning(option: &str) -> bool {
-    // A REST source's options begin with the names of its tables, as in `connections.path`.
-    let last_part = option.rsplit('.').next().unwrap_or(option);
-    [CACHE_TTL, JOIN_KEYS, "password", "schemas"].contains(&option)
-        || ["tls", "timeout", "connections"].iter().any(|word| last_part.contains(word))
 }
 
 /// The policies and tags of other organisations are left out, since they cannot reach the table.
@@ -135,19 +127,4 @@ fn digest_rules(state: &ControlState, table: &TableName) -> String {
 
 pub(super) fn digest_json(value: &Value) -> String {
     hex::encode(&digest(&SHA256, value.to_string().as_bytes()).as_ref()[..16])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_name_of_a_table_does_not_make_its_options_tuning() {
-        for option in ["tls_ca", "timeout_ms", "connections_max", "driver.login_timeout"] {
-            assert!(is_tuning(option), "{option}");
-        }
-        for option in ["path", "connections.path", "tls_certificates.rows", "timeouts.filters"] {
-            assert!(!is_tuning(option), "{option}");
-        }
-    }
 }

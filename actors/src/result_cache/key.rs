@@ -100,7 +100,8 @@ pub(crate) fn derive_key(inputs: &KeyInputs<'_>) -> Result<Cacheable, Uncacheabl
 
     let views = references.catalog.list_nested_views().into_iter().map(|view| {
         let query = inputs.engine.digest_query(&*view.query.statement).ok_or(Uncacheable::Volatile)?;
-        Ok(digest_value(&(&view.described.table, view.described.columns.0.fields(), view.owner.is_some(), query)))
+        let zone = view.zone.map(|zone| zone.write_label());
+        Ok(digest_value(&(&view.described.table, view.described.columns.0.fields(), view.owner.is_some(), zone, query)))
     });
     let key = digest_value(&KeyFields {
         query,

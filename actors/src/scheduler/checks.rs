@@ -7,8 +7,8 @@ use greylag_protocol::{
     MeshError, Result,
     name::{self, quote_identifier},
     postgres::{ColumnType, precision_and_scale},
-    sql::Tokens,
-    state::{Contract, Finding, PromiseKind, PromiseStatus, Versioned, View, qualify_view},
+    sql::{Token, Tokens},
+    state::{Contract, Finding, PromiseKind, PromiseStatus, qualify_view},
 };
 
 use super::{
@@ -16,28 +16,11 @@ use super::{
     report::omit_values,
     statements::JobStatements,
 };
-use crate::{NodeCtx, coordinator::catalog::point_at_storage, task::computed};
+use crate::{NodeCtx, task::computed};
 
 const CHECKS_MAX: usize = 32;
 const CHECK_NAME_BYTES_MAX: usize = 100;
 const NO_FRESHNESS_COLUMN: &str = "`freshness` needs `freshness_column`, unless it is about a materialized view";
-
-/// A version of a materialized view's table that is checked before it is published.
-pub(super) struct Candidate<'a> {
-    view: &'a View,
-    /// The SQL that follows `FOR VERSION AS OF`.
-    version: String,
-}
-
-impl<'a> Candidate<'a> {
-    pub(super) fn staged(view: &'a View, name: &str) -> Self {
-        Self { view, version: format!("'{name}'") }
-    }
-
-    pub(super) fn committed(view: &'a View, number: u64) -> Self {
-        Self { view, version: number.to_string() }
-    }
-}
 
 /// The result of comparing rows with a contract.
 #[derive(Default)]
@@ -72,14 +55,10 @@ pub async fn validate_contract(ctx: &NodeCtx, contract: &Contract) -> Result<()>
     computed(&ctx.computing, Cores::One, "parsing", (), parsing).await
 }
 
-/// Checks each promise of a contract, on the candidate if there is one. Fails if the table cannot be read, or if a
-/// check meets a transient error.
-pub(super) async fn check_contract(
-    statements: &JobStatements,
-    contract: &Contract,
-    candidate: Option<&Candidate<'_>>,
-) -> Result<CheckedContract> {
-    let checker = Checker { statements, contract, candidate };
+/// Checks each promise of a contract. Fails if the table cannot be read, or if a check meets a transient error.
+pub(super) async fn check_contract(statements: &JobStatements, contract: &Contract) -> Result<CheckedContract> {
+    let checker = Checker { statements, contract };
+    let is_materialized = statements.ctx().mesh.state().find_materialized(&contract.name).is_some();
     let mut checked = CheckedContract::default();
     let columns = checker.read_columns().await?;
     if !contract.columns.is_empty() {
@@ -91,14 +70,14 @@ pub(super) async fn check_contract(
         checked.findings.push(build_finding(PromiseKind::Check, Some(name.clone()), verdict)?);
     }
     if let Some(column) = &contract.freshness_column {
-        let sql = checker.redirect(write_newest_time(contract, column)).await?;
+        let sql = write_newest_time(contract, column);
         let newest = statements.read_number(&sql).await.map(|newest| newest.map(|ms| ms.max(0).unsigned_abs()));
         if let Ok(newest_unix_ms) = newest {
             checked.newest_unix_ms = newest_unix_ms;
         }
         let verdict = newest.map(|newest_unix_ms| checker.judge_freshness(newest_unix_ms));
         checked.findings.push(build_finding(PromiseKind::Freshness, None, verdict)?);
-    } else if contract.freshness_ms.is_some() && candidate.is_none() {
+    } else if contract.freshness_ms.is_some() && !is_materialized {
         let verdict = Verdict::new(PromiseStatus::Failed, NO_FRESHNESS_COLUMN.to_owned());
         checked.findings.push(build_finding(PromiseKind::Freshness, None, Ok(verdict))?);
     }
@@ -123,14 +102,13 @@ impl Verdict {
 struct Checker<'a> {
     statements: &'a JobStatements,
     contract: &'a Contract,
-    candidate: Option<&'a Candidate<'a>>,
 }
 
 impl Checker<'_> {
     /// Returns the table's present columns. The statement is run and not just planned, because only then does a source
     /// notice that the catalog is out of date.
     async fn read_columns(&self) -> Result<SchemaRef> {
-        let sql = self.redirect(format!("SELECT * FROM {} LIMIT 1", write_table(self.contract))).await?;
+        let sql = format!("SELECT * FROM {} LIMIT 1", write_table(self.contract));
         let rows = self.statements.read_rows(&sql).await?;
         rows.batches.try_collect::<Vec<_>>().await?;
         Ok(rows.schema)
@@ -142,7 +120,7 @@ impl Checker<'_> {
     }
 
     async fn judge_check(&self, check: &str) -> Result<Verdict> {
-        let sql = self.redirect(write_check(self.contract, check)).await?;
+        let sql = write_check(self.contract, check);
         let failing_rows = self.statements.read_number(&sql).await?.unwrap_or_default();
         Ok(match failing_rows {
             0 => Verdict::KEPT,
@@ -155,18 +133,6 @@ impl Checker<'_> {
         let now_unix_ms = self.statements.ctx().environment.clock.unix_ms();
         let Finding { status, detail, .. } = self.contract.judge_freshness(newest_unix_ms, now_unix_ms);
         Verdict { status, detail }
-    }
-
-    /// Rewrites a statement so that the view's name stands for the candidate's rows.
-    async fn redirect(&self, sql: String) -> Result<String> {
-        let Some(Candidate { view, version }) = self.candidate else { return Ok(sql) };
-        let mut redirected = View::clone(view);
-        point_at_storage(&mut redirected, &format!(" FOR VERSION AS OF {version}"));
-        let views = [(view.name.clone(), Versioned { version: 0, value: redirected })].into();
-        let ctx = self.statements.ctx();
-        let engine = ctx.engine.clone();
-        let expanding = async move { Ok(engine.expand(&sql, &views)?.unwrap_or(sql)) };
-        computed(&ctx.computing, Cores::One, "parsing", (), expanding).await
     }
 }
 
@@ -212,13 +178,40 @@ fn write_table(contract: &Contract) -> String {
 /// condition. As in a `CHECK` constraint, a condition that is NULL does not fail.
 fn write_check(contract: &Contract, check: &str) -> String {
     let check = check.trim().trim_end_matches(';');
-    let is_query = Tokens::of(check).next().is_some_and(|(first, ..)| first.is("select") || first.is("with"));
     // The line break ends a comment that the check may have in its last line.
-    if is_query {
+    if is_query(check) {
         format!("SELECT count(*) FROM ({check}\n) AS failing")
     } else {
         format!("SELECT count(*) FROM {} WHERE NOT ({check}\n)", write_table(contract))
     }
+}
+
+/// A text that begins with a query in brackets is a condition if an operator follows, as in `(SELECT ..) > 0`.
+fn is_query(check: &str) -> bool {
+    let tokens: Vec<Token> = Tokens::of(check).map(|(token, ..)| token).collect();
+    let opened = tokens.iter().take_while(|token| **token == Token::Symbol('(')).count();
+    if !tokens.get(opened).is_some_and(|first| first.is("select") || first.is("with")) {
+        return false;
+    }
+    let continues_query =
+        |token: &Token| ["union", "except", "intersect", "order", "limit"].iter().any(|word| token.is(word));
+    let mut depth = 0_usize;
+    let mut still_open = opened;
+    for (position, token) in tokens.iter().enumerate() {
+        match token {
+            Token::Symbol('(') => depth += 1,
+            Token::Symbol(')') => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        if position >= opened && depth < still_open {
+            still_open = depth;
+            let next = tokens.get(position + 1);
+            if next.is_some_and(|next| *next != Token::Symbol(')') && !continues_query(next)) {
+                return false;
+            }
+        }
+    }
+    true
 }
 
 /// Writes a statement that returns the greatest value of a column, in milliseconds since 1970.

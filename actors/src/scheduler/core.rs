@@ -111,6 +111,14 @@ impl<'a> Job<'a> {
         build_scheduler_principal(owner)
     }
 
+    /// Returns the time zone of a run's statements, by its name in Arrow. `None` stands for UTC.
+    pub(super) fn choose_zone(self) -> Option<String> {
+        match self {
+            Self::Refresh { view, .. } => view.materialized.as_ref()?.time_zone.clone(),
+            Self::Check { .. } | Self::Trigger { .. } => None,
+        }
+    }
+
     /// Returns whether a run makes another attempt after so many have failed, the last one with `error`.
     pub(super) fn tries_again(self, attempts: u32, error: &MeshError) -> bool {
         match self {
@@ -228,16 +236,17 @@ fn find_overdue_time(state: &ControlState, subject: &str, schedule: &Schedule, n
     Some(due_unix_ms)
 }
 
-/// A refresh is due after the view's interval. A view that has no interval, or has published nothing yet, is also due
-/// when an upstream view has published new rows.
+/// A refresh is due after the view's interval, and at its times of day. A view that has neither, or has published
+/// nothing yet, is also due when an upstream view has published new rows.
 fn find_refresh_time(state: &ControlState, view: &View, schedule: &Schedule, last: &EndedRun) -> Option<u64> {
-    let every_ms = view.materialized.as_ref()?.every_ms;
-    let by_interval = every_ms.map(|every_ms| last.began_unix_ms + every_ms);
-    let follows_upstream = every_ms.is_none() || schedule.published.is_none();
+    let how = view.materialized.as_ref()?;
+    let by_interval = how.every_ms.map(|every_ms| last.began_unix_ms + every_ms);
+    let by_time_of_day = how.find_time_after(last.began_unix_ms);
+    let follows_upstream = !how.is_scheduled() || schedule.published.is_none();
     let is_behind = follows_upstream
         && list_upstream(state, view).iter().any(|upstream| has_published_since(upstream.schedule, schedule));
     let by_upstream = is_behind.then_some(last.ended_unix_ms);
-    find_earliest([by_upstream, by_interval, find_retry_time(last)])
+    find_earliest([by_upstream, by_interval, by_time_of_day, find_retry_time(last)])
 }
 
 /// Returns when a failed refresh or check is repeated, or `None` if repeating it would not help.

@@ -1,13 +1,13 @@
 //! Describes what the rows of a materialized view are made of: the tables and columns that its query reads, and a
 //! fingerprint that changes whenever stored rows no longer fit the query.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use arrow::datatypes::{DataType, Schema};
+use arrow::datatypes::Schema;
 use greylag_protocol::{
     MeshError, Result, SourceName,
     ids::RESERVED_NAMES,
-    messages::{control::TableName, write::choose_stored_field},
+    messages::control::TableName,
     schema::LOGICAL_TYPE_MARK,
     state::{ControlState, Input},
     wire,
@@ -88,21 +88,6 @@ pub(super) fn list_logical_types(columns: &Schema) -> Vec<&str> {
     columns.fields().iter().map(|field| field.metadata().get(LOGICAL_TYPE_MARK).map_or("", String::as_str)).collect()
 }
 
-/// Checks that a view's columns can be stored, and returns the position of the column that `INCREMENTAL BY` names.
-///
-/// Fails with GL3006 for a type that Delta lacks, and with GL6002 for a repeated name or an unfit incremental column.
-pub fn find_growing(columns: &Schema, incremental_by: Option<&str>) -> Result<Option<usize>> {
-    check_storable(columns)?;
-    let Some(name) = incremental_by else { return Ok(None) };
-    let position = columns.fields().iter().position(|field| field.name() == name && can_grow(field.data_type()));
-    if position.is_none() {
-        let message =
-            format!("INCREMENTAL BY `{name}`: the view has no integer, date or timestamp column of this name");
-        return Err(MeshError::invalid_resource(message));
-    }
-    Ok(position)
-}
-
 fn describe_input(state: &ControlState, table: &TableName, catalog: &Catalog, findings: &Findings) -> Result<Input> {
     let mut columns = requested(table, catalog)?.columns;
     // Only the inputs that earlier releases have recorded lack a generation.
@@ -149,10 +134,9 @@ fn merge_input(inputs: &mut BTreeMap<TableName, Input>, input: &Input) {
     }
 }
 
-fn check_unrestricted(input: &Input, grant: &Grant) -> Result<()> {
-    // Any mask counts, because a column under a constant mask does not appear among the columns that were read.
-    let is_masked = grant.obligation(&input.table).is_some_and(|obligation| !obligation.masks.is_empty());
-    if is_masked || is_restricted(input, grant.obligations()) {
+/// Fails with GL2003 if the grant keeps back anything of what an input says was read.
+pub(super) fn check_unrestricted(input: &Input, grant: &Grant) -> Result<()> {
+    if is_restricted(input, grant.obligations()) {
         let message = format!("policies hide rows or values of `{}` from the scheduler", input.table);
         return Err(MeshError::denied(message));
     }
@@ -162,26 +146,4 @@ fn check_unrestricted(input: &Input, grant: &Grant) -> Result<()> {
 fn refuse_input(table: &TableName) -> MeshError {
     let message = format!("`{table}`: system tables, past versions and unpublished tables cannot be materialized");
     MeshError::invalid_resource(message)
-}
-
-fn check_storable(columns: &Schema) -> Result<()> {
-    if columns.fields().is_empty() {
-        return Err(MeshError::invalid_resource("Delta cannot store rows without columns; select at least one"));
-    }
-    for field in columns.fields() {
-        choose_stored_field(field)?;
-    }
-    let mut names = BTreeSet::new();
-    for field in columns.fields() {
-        if !names.insert(field.name().to_lowercase()) {
-            let message =
-                format!("two columns are named `{}`, in which Delta ignores case; rename one with AS", field.name());
-            return Err(MeshError::invalid_resource(message));
-        }
-    }
-    Ok(())
-}
-
-fn can_grow(data_type: &DataType) -> bool {
-    data_type.is_integer() || matches!(data_type, DataType::Date32 | DataType::Timestamp(..))
 }

@@ -9,7 +9,9 @@
 //! | `core` | defines `Job`, and decides when a run is due and which node claims it |
 //! | `claims` | claims this node's due runs, and starts a task for each |
 //! | `run`, `report` | attempt one run, and record its result in the log |
-//! | `refresh`, `inputs`, `table` | write a view's rows exactly once, and note which tables they came from |
+//! | `definition`, `inputs`, `increment` | plan a view's query, note its tables, and decide which stored rows stay |
+//! | `refresh`, `table` | write a view's rows exactly once |
+//! | `expiry` | has replaced files deleted when their retention ends |
 //! | `checks` | compares a table with its contract |
 //! | `triggers` | checks a trigger's condition, and delivers its webhooks |
 //! | `statements` | runs the SQL statements of all jobs |
@@ -17,6 +19,9 @@
 mod checks;
 mod claims;
 pub(super) mod core;
+mod definition;
+mod expiry;
+mod increment;
 mod inputs;
 mod refresh;
 mod report;
@@ -26,6 +31,11 @@ mod table;
 mod triggers;
 
 pub(super) use self::{
-    checks::validate_contract, claims::keep_schedules, core::INTERVAL_MS_MIN, inputs::find_growing, table::erase_table,
+    checks::validate_contract,
+    claims::keep_schedules,
+    core::INTERVAL_MS_MIN,
+    expiry::expire_files,
+    increment::{choose_key, find_growing},
+    table::erase_table,
     triggers::validate_trigger,
 };

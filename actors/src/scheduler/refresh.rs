@@ -9,43 +9,30 @@
 //! INVARIANT: a run commits at most once, whichever nodes attempt it. A commit names its run, and must directly follow
 //! the version in which that run was not found and from which the watermark was taken.
 
-use arrow::{
-    datatypes::{DataType, Field, Schema, SchemaRef},
-    temporal_conversions::timestamp_us_to_datetime,
-};
+use arrow::datatypes::Schema;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName,
+    Result, SourceName,
+    level::Level,
     messages::write::Staging,
-    name::quote_identifier,
+    name::TableName,
     schema::WireSchema,
-    state::{Contract, ControlState, Extent, Input, OpenRun, Publication, StoredVersion, View, qualify_view},
+    state::{
+        Command, Contract, ControlState, Input, OpenRun, PromiseStatus, Publication, RunCommand, StoredVersion, View,
+        qualify_view,
+    },
 };
 
 use super::{
-    checks::{Candidate, CheckedContract, check_contract},
-    core::{Upstream, list_upstream},
-    inputs::{find_growing, list_inputs, list_logical_types, take_fingerprint},
+    checks::{CheckedContract, check_contract},
+    core::list_upstream,
+    definition::{Definition, define_rows, report_conflict},
+    increment::{plan_staging, write_query},
+    inputs::{check_unrestricted, list_inputs, list_logical_types},
     report::Report,
     statements::JobStatements,
     table::StoredTable,
 };
-use crate::{
-    NodeCtx,
-    coordinator::query::{Findings, Query},
-    policy::port::{is_same_input, note_used_views},
-    ports::edge::refuse_writing,
-};
-
-/// A view's query, as it is planned against the present tables and policies.
-struct Definition {
-    /// A statement that selects all rows of the view.
-    sql: String,
-    columns: SchemaRef,
-    /// The position of the column that `INCREMENTAL BY` names.
-    growing: Option<usize>,
-    inputs: Vec<Input>,
-    fingerprint: String,
-}
+use crate::{NodeCtx, coordinator::query::Query, policy::port::is_same_input, ports::edge::refuse_writing};
 
 /// Refreshes the view. If the new rows breach the contract, the report has the findings and publishes nothing.
 pub(super) async fn refresh_view(
@@ -61,30 +48,24 @@ pub(super) async fn refresh_view(
         return Err(refuse_writing().of_source(SourceName::new(&table_name.source)?));
     }
     let table = StoredTable { ctx, name: &table_name };
-    let published = state.find_publication(&table_name).map(|publication| &publication.stored);
+    let published = state.find_publication(&table_name);
     let definition = define_rows(statements, state, view).await?;
 
     let mut stored = table.open(WireSchema(definition.columns.clone())).await?;
     check_not_overtaken(&stored, &definition, run)?;
     // An earlier attempt at this run may have committed and then failed. Its version is checked and published as it is.
-    let needs_commit = stored.run < run.id;
-    let staged = if needs_commit {
-        let staging = plan_staging(&definition, &stored, state.find_publication(&table_name), run);
-        Some(stage_rows(statements, &table, &definition, staging).await?)
-    } else {
-        None
-    };
+    let has_committed = stored.run == run.id;
+    let mut staged = None;
+    if !has_committed {
+        let can_merge = table.can_merge().await? || definition.how.level() == Level::WRITES;
+        let staging = plan_staging(state, &definition, &stored, published, run, can_merge);
+        staged = stage_rows(statements, &table, &definition, staging).await?;
+    }
 
-    let candidate = match &staged {
-        Some(name) => Candidate::staged(view, name),
-        None => Candidate::committed(view, stored.number),
-    };
     // An error of the check is returned only after the files have been cleaned up.
-    let checked = match contract {
-        Some(contract) => check_contract(statements, contract, Some(&candidate)).await,
-        None => Ok(CheckedContract::default()),
-    };
+    let checked = check_version(statements, contract, &table_name, staged.as_ref().unwrap_or(&stored.name)).await;
     let may_publish = checked.as_ref().is_ok_and(CheckedContract::allows_publishing);
+    let is_news = staged.is_some() || has_committed;
     match staged {
         Some(name) if may_publish => {
             check_still_open(ctx, view, run).await?;
@@ -94,54 +75,76 @@ pub(super) async fn refresh_view(
         None => {}
     }
     // Statements read the formerly published version until the end of this run is in the log.
-    table.clean(published.unwrap_or(&stored).number).await;
+    table.clean(published.map_or(stored.number, |published| published.stored.number)).await;
 
     let CheckedContract { findings, newest_unix_ms } = checked?;
+    if !may_publish {
+        if let Some(published) = published {
+            withdraw_if_breached(statements, view, contract, &published.stored, run).await?;
+        }
+        return Ok(Report { findings, published: None });
+    }
+    let (stored, rewritten_by) = match published {
+        Some(published) if !is_news && published.stored.name == stored.name => {
+            (published.stored.clone(), published.rewritten_by)
+        }
+        Some(published) if stored.only_grew => (stored, published.rewritten_by),
+        _ => (stored, None),
+    };
     let has_freshness_column = contract.is_some_and(|contract| contract.freshness_column.is_some());
-    let publication = Publication {
+    let mut publication = Publication {
         // The log assigns the sequence number.
         sequence: 0,
         stored,
         inputs: definition.inputs,
         fresh_unix_ms: if has_freshness_column { newest_unix_ms } else { Some(find_read_time(state, view, run)) },
         published_unix_ms: ctx.environment.clock.unix_ms(),
+        basis: definition.basis,
+        rewritten_by: rewritten_by.or(Some(run.id)),
     };
-    Ok(Report { findings, published: may_publish.then_some(publication) })
-}
-
-/// Plans the view's query.
-async fn define_rows(statements: &JobStatements, state: &ControlState, view: &View) -> Result<Definition> {
-    let query = view.query.as_ref().ok_or_else(report_conflict)?;
-    let materialization = view.materialized.as_ref().ok_or_else(report_conflict)?;
-    let upstream = list_upstream_fingerprints(state, view)?;
-    let sql = format!("SELECT * FROM ({}) AS {}", query.text, quote_identifier(&view.name));
-    statements.look_for_tables(&query.tables).await?;
-    let prepared = statements.plan(&sql).await?;
-    let mut inputs = list_inputs(state, &Findings::of(&prepared))?;
-    note_used_views(state, view, &mut inputs);
-    let columns = statements.mark_columns(&prepared.references, &prepared.grant, &prepared.plan.schema()).await?;
-    let mut text = prepared.references.statement.text().to_owned();
-    text.extend(prepared.references.catalog.list_nested_views().iter().map(|view| view.query.statement.text()));
-    let fingerprint = take_fingerprint(&text, &columns, &inputs, &upstream);
-    let growing = find_growing(&columns, materialization.incremental_by.as_deref())?;
-    Ok(Definition { sql, columns, growing, inputs, fingerprint })
-}
-
-/// Fails if an upstream view has published nothing, because its query would be read in its place, without the check of
-/// its contract.
-fn list_upstream_fingerprints<'a>(state: &'a ControlState, view: &'a View) -> Result<Vec<&'a String>> {
-    let mut fingerprints = Vec::new();
-    for Upstream { subject, schedule } in list_upstream(state, view) {
-        let Some(published) = &schedule.published else {
-            return Err(MeshError::invalid_resource(format!("`{subject}` has published nothing yet")));
-        };
-        fingerprints.push(&published.stored.fingerprint);
+    // Nodes of earlier releases would drop these fields, and their copies of the state would differ.
+    if state.level < Level::WRITES {
+        publication.basis.clear();
+        publication.rewritten_by = None;
+        publication.stored.only_grew = false;
     }
-    Ok(fingerprints)
+    Ok(Report { findings, published: Some(publication) })
+}
+
+/// Checks the contract in a session for which the view and its table have this version, by whatever name a check reads
+/// them.
+async fn check_version(
+    statements: &JobStatements,
+    contract: Option<&Contract>,
+    table: &TableName,
+    version: &str,
+) -> Result<CheckedContract> {
+    match contract {
+        Some(contract) => check_contract(&statements.with_version(table, version), contract).await,
+        None => Ok(CheckedContract::default()),
+    }
+}
+
+/// The published rows stay after a breach, unless they breach the contract too. It may have changed since their check.
+async fn withdraw_if_breached(
+    statements: &JobStatements,
+    view: &View,
+    contract: Option<&Contract>,
+    published: &StoredVersion,
+    run: OpenRun,
+) -> Result<()> {
+    let mesh = &statements.ctx().mesh;
+    let Some(table) = view.name_storage().filter(|_| mesh.state().level >= Level::WRITES) else { return Ok(()) };
+    let checked = check_version(statements, contract, &table, &published.name).await?;
+    if checked.findings.iter().any(|finding| finding.blocks_publishing() && finding.status == PromiseStatus::Breached) {
+        mesh.propose(Command::Run { subject: qualify_view(&view.name), command: RunCommand::Withdraw { run: run.id } })
+            .await?;
+    }
+    Ok(())
 }
 
 /// Fails if a later run has committed, or if this run has committed the rows of another definition.
-fn check_not_overtaken(stored: &StoredVersion, definition: &Definition, run: OpenRun) -> Result<()> {
+fn check_not_overtaken(stored: &StoredVersion, definition: &Definition<'_>, run: OpenRun) -> Result<()> {
     let has_later_run = stored.run > run.id;
     let has_other_rows = stored.run == run.id && stored.fingerprint != definition.fingerprint;
     if has_later_run || has_other_rows {
@@ -150,44 +153,14 @@ fn check_not_overtaken(stored: &StoredVersion, definition: &Definition, run: Ope
     Ok(())
 }
 
-/// Decides which stored rows stay. A refresh is incremental only if both the latest and the published version were
-/// computed by the present definition, from the same tables.
-fn plan_staging(
-    definition: &Definition,
-    stored: &StoredVersion,
-    published: Option<&Publication>,
-    run: OpenRun,
-) -> Staging {
-    let fits = |version: &StoredVersion| version.fingerprint == definition.fingerprint;
-    let can_grow = |published: &Publication| {
-        let mut inputs = published.inputs.iter().zip(&definition.inputs);
-        fits(&published.stored) && inputs.all(|(earlier, later)| is_same_input(earlier, later))
-    };
-    let is_incremental = run.extent != Extent::Whole && fits(stored) && published.is_some_and(can_grow);
-    Staging {
-        run: run.id,
-        base: stored.number,
-        fingerprint: definition.fingerprint.clone(),
-        columns: WireSchema(definition.columns.clone()),
-        growing: definition.growing,
-        keeps_below: if is_incremental { stored.watermark } else { None },
-    }
-}
-
-/// Runs the view's query, sends its rows to the table, and returns the name under which they are staged.
+/// Runs the view's query and sends its rows to the table. See [`StoredTable::stage_rows`] for the result.
 async fn stage_rows(
     statements: &JobStatements,
     table: &StoredTable<'_>,
-    definition: &Definition,
+    definition: &Definition<'_>,
     staging: Staging,
-) -> Result<String> {
-    let mut sql = definition.sql.clone();
-    if let Some(growing) = staging.growing
-        && let Some(watermark) = staging.keeps_below
-    {
-        sql += &write_increment_filter(definition.columns.field(growing), watermark);
-    }
-    let (query, rows) = statements.start(&sql).await?;
+) -> Result<Option<String>> {
+    let (query, rows) = statements.start(&write_query(definition, &staging)).await?;
     if !has_same_names_and_types(&rows.schema, &definition.columns) {
         return Err(report_conflict());
     }
@@ -202,7 +175,7 @@ async fn check_ran_as_defined(
     statements: &JobStatements,
     query: &Query,
     columns: &Schema,
-    definition: &Definition,
+    definition: &Definition<'_>,
 ) -> Result<()> {
     let inputs;
     let references;
@@ -213,6 +186,7 @@ async fn check_ran_as_defined(
         references = findings.references.clone().ok_or_else(report_conflict)?;
         grant = findings.grant.clone().ok_or_else(report_conflict)?;
     }
+    definition.inputs.iter().try_for_each(|input| check_unrestricted(input, &grant))?;
     let marked = statements.mark_columns(&references, &grant, columns).await?;
     let has_defined_inputs = inputs.iter().all(|input| is_covered(input, &definition.inputs));
     let has_defined_types = list_logical_types(&marked) == list_logical_types(&definition.columns);
@@ -246,23 +220,4 @@ fn find_read_time(state: &ControlState, view: &View, run: OpenRun) -> u64 {
         .iter()
         .filter_map(|upstream| upstream.schedule.published.as_ref()?.fresh_unix_ms)
         .fold(run.began_unix_ms, u64::min)
-}
-
-/// Writes the `WHERE` clause that selects the rows from the watermark on. The watermark is a number, days or
-/// microseconds, depending on the column's type.
-fn write_increment_filter(column: &Field, watermark: i64) -> String {
-    let literal = match column.data_type() {
-        DataType::Date32 => format!("DATE '1970-01-01' + {watermark}"),
-        DataType::Timestamp(_, zone) => {
-            let type_name = if zone.is_some() { "TIMESTAMPTZ" } else { "TIMESTAMP" };
-            let time = timestamp_us_to_datetime(watermark).unwrap_or_default();
-            format!("{type_name} '{time}'")
-        }
-        _ => watermark.to_string(),
-    };
-    format!(" WHERE {} >= {literal}", quote_identifier(column.name()))
-}
-
-fn report_conflict() -> MeshError {
-    MeshError::new(ErrorCode::WriteConflict, "the view, what it reads or its table has changed during the refresh")
 }

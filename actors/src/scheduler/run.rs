@@ -76,11 +76,12 @@ async fn repeat_attempts(ctx: &Arc<NodeCtx>, subject: &str, run: OpenRun) -> Res
 
 async fn attempt_job(ctx: &Arc<NodeCtx>, state: &ControlState, job: Job<'_>, run: OpenRun) -> Result<Report> {
     let time_limit = job.choose_time_limit(Duration::from_millis(ctx.timing.statement_timeout_ms));
-    let statements = JobStatements::new(ctx, job.choose_principal(state), time_limit);
+    let mut statements = JobStatements::new(ctx, job.choose_principal(state), time_limit);
+    statements.session.options.time_zone = job.choose_zone();
     match job {
         Job::Refresh { view, contract } => refresh_view(&statements, state, view, contract, run).await,
         Job::Check { contract } => {
-            let checked = check_contract(&statements, contract, None).await?;
+            let checked = check_contract(&statements, contract).await?;
             Ok(Report { findings: checked.findings, published: None })
         }
         Job::Trigger { trigger, outbox } => {

@@ -30,7 +30,7 @@ use crate::{
         statements::Statements,
     },
     policy::port::CurrentSchemas,
-    ports::planner::{Grant, References},
+    ports::planner::{ColumnsRead, Grant, Growth, References},
     task::computed,
 };
 
@@ -52,6 +52,13 @@ impl JobStatements {
         let session =
             Session { principal, client: None, gateway: SCHEDULER.into(), options, claims: Default::default() };
         Self { service: Statements::new(ctx.clone()), session }
+    }
+
+    /// Returns a session like this one, in which a table has the version of this name.
+    pub(super) fn with_version(&self, table: &TableName, version: &str) -> Self {
+        let mut session = self.session.clone();
+        session.options.own_versions.insert(table.clone(), version.to_owned());
+        Self { service: Statements::new(self.ctx().clone()), session }
     }
 
     pub(super) fn ctx(&self) -> &Arc<NodeCtx> {
@@ -79,6 +86,32 @@ impl JobStatements {
     pub(super) async fn plan(&self, sql: &str) -> Result<Prepared> {
         let (_, prepared) = self.service.prepare(&self.session, sql, None).await?;
         Ok(prepared)
+    }
+
+    /// Lists the columns that a statement would read without masks. Its own plan does not read one that a mask
+    /// replaces by a constant.
+    pub(super) async fn list_unmasked_reads(&self, prepared: &Prepared) -> Result<Option<Vec<ColumnsRead>>> {
+        let Prepared { references, grant, plan } = prepared;
+        if grant.obligations().iter().all(|obligation| obligation.masks.is_empty()) {
+            return Ok(plan.reads().map(<[_]>::to_vec));
+        }
+        let mut obligations = grant.obligations().to_vec();
+        obligations.iter_mut().for_each(|obligation| obligation.masks.clear());
+        let unmasked = grant.clone().with_obligations(obligations, grant.salt().clone());
+        let request = planning::request(&self.service.coordinator().await?, &self.session, references, &unmasked);
+        let engine = self.ctx().engine.clone();
+        // The plan is never run.
+        let planning = async move { Ok(engine.plan(&request).await?.reads().map(<[_]>::to_vec)) };
+        computed(&self.ctx().computing, Cores::One, "planning", (), planning).await
+    }
+
+    /// See [`crate::ports::planner::QueryEngine::trace_growth`].
+    pub(super) async fn trace_growth(&self, prepared: &Prepared, column: usize) -> Result<Growth> {
+        let coordinator = self.service.coordinator().await?;
+        let request = planning::request(&coordinator, &self.session, &prepared.references, &prepared.grant);
+        let engine = self.ctx().engine.clone();
+        let tracing = async move { engine.trace_growth(&request, column) };
+        computed(&self.ctx().computing, Cores::One, "planning", (), tracing).await
     }
 
     /// Returns the columns of a statement's result with their logical types in their metadata.

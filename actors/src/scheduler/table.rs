@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use greylag_protocol::{
     MeshError, Result, SourceName,
+    level::Level,
     messages::{
         control::TableName,
         write::{Staging, WriteReply, WriteRequest, WriteStep},
@@ -16,7 +17,10 @@ use greylag_protocol::{
 
 use crate::{
     NodeCtx,
-    coordinator::{edges::write_table, statements::TIMEOUT_MAX},
+    coordinator::{
+        edges::{can_write_at, write_table},
+        statements::TIMEOUT_MAX,
+    },
 };
 
 /// Time limit of a write request that carries no rows.
@@ -34,12 +38,17 @@ impl StoredTable<'_> {
         self.request_version(WriteStep::Open(columns)).await
     }
 
-    /// Writes rows without committing them, and returns the name under which they are staged.
-    pub(super) async fn stage_rows(&self, staging: Staging, rows: BatchStream) -> Result<String> {
-        // The name becomes part of SQL statements, so an edge must not be able to choose any text.
-        let is_safe = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    /// Returns whether an edge can merge rows by a key, and tell that nothing has changed.
+    pub(super) async fn can_merge(&self) -> Result<bool> {
+        Ok(can_write_at(self.ctx, &SourceName::new(&self.name.source)?, Level::WRITES).await)
+    }
+
+    /// Writes rows without committing them, and returns the name under which they are staged. `None` means that the
+    /// table has exactly these rows already.
+    pub(super) async fn stage_rows(&self, staging: Staging, rows: BatchStream) -> Result<Option<String>> {
         match self.send(WriteStep::Stage(staging), rows, TIMEOUT_MAX).await? {
-            WriteReply::Staged(name) if is_safe(&name) => Ok(name),
+            WriteReply::Staged(name) => Ok(Some(name)),
+            WriteReply::Unchanged => Ok(None),
             _ => Err(MeshError::internal("an edge has not named the staged rows")),
         }
     }
@@ -57,6 +66,14 @@ impl StoredTable<'_> {
     /// Deletes the versions that are past their retention and older than the published one.
     pub(super) async fn clean(&self, published: u64) {
         self.delete_files(WriteStep::Clean { published }).await;
+    }
+
+    /// Does what [`Self::clean`] does, and returns after what time more files can be deleted, if any wait for that.
+    pub(super) async fn expire(&self, published: u64) -> Result<Option<Duration>> {
+        match self.send(WriteStep::Expire { published }, stream::empty().boxed(), STEP_MAX).await? {
+            WriteReply::Expired { next_in_ms } => Ok(next_in_ms.map(Duration::from_millis)),
+            _ => Err(MeshError::internal("an edge has not said when more files expire")),
+        }
     }
 
     async fn request_version(&self, step: WriteStep) -> Result<StoredVersion> {

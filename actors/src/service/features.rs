@@ -36,7 +36,13 @@ impl Features for Neighbours {
     }
 
     fn keep_schedules(&self, ctx: Arc<NodeCtx>) -> BoxFuture<'static, ()> {
-        Box::pin(scheduler::keep_schedules(ctx))
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = scheduler::keep_schedules(ctx.clone()) => {}
+                () = scheduler::expire_files(ctx) => {}
+            }
+        })
     }
 
     fn list_flaws(&self, coordinator: Arc<Coordinator>) -> BoxFuture<'static, Result<Vec<(ResourceId, String)>>> {

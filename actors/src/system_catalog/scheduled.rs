@@ -35,6 +35,16 @@ declare_table! {
         rows: Option<u64>,
         /// The error of the last refresh. It is NULL if there was none, or if the reader does not manage the view.
         error: Option<String>,
+        /// The times of day at which the view is refreshed, such as `06:00, 18:00`. It is NULL if the view has none.
+        refresh_at: Option<String>,
+        /// The time zone of the view's query and of its times of day.
+        time_zone: String,
+        /// How far below the greatest value of the growing column an increment begins. It is NULL if none is declared.
+        look_back: Option<String>,
+        /// The declared columns by which a new row replaces a stored one. It is NULL if the view declares none.
+        unique_key: Option<String>,
+        /// The partition columns of the storage table. It is NULL if the table has none.
+        partition_by: Option<String>,
     }
 }
 

@@ -51,9 +51,19 @@ pub fn list_views(ctx: &NodeCtx, known: &Known, manages: impl Fn(ResourceId) -> 
             version: published.map(|publication| publication.stored.number),
             rows: if is_managed { published_rows } else { None },
             error: if is_managed { write_last_error(schedule) } else { None },
+            refresh_at: write_list(&materialization.refresh_at),
+            time_zone: materialization.find_zone().write_label(),
+            look_back: materialization.look_back.map(|distance| distance.to_string()),
+            unique_key: write_list(&materialization.unique_key),
+            partition_by: write_list(&materialization.partition_by),
         });
     }
     MATERIALIZED_VIEWS.build_batch(rows)
+}
+
+fn write_list(items: &[impl ToString]) -> Option<String> {
+    let texts: Vec<String> = items.iter().map(ToString::to_string).collect();
+    (!texts.is_empty()).then(|| texts.join(", "))
 }
 
 fn name_view_state(schedule: &Schedule) -> &'static str {

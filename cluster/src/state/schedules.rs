@@ -3,6 +3,7 @@
 
 use greylag_protocol::{
     MeshError, Result,
+    level::Level,
     state::{
         ControlState, EndedRun, Extent, OpenRun, Publication, Resource, ResourceId, RunCommand, View,
         name_trigger_subject, qualify_view,
@@ -17,6 +18,9 @@ const TOTAL_BYTES_MAX: usize = 4 << 20;
 
 /// A run that began under another declaration is given up, and a new one is due.
 pub(super) fn follow_resource(state: &mut ControlState, id: &ResourceId, before: Option<&Resource>) {
+    if state.level >= Level::WRITES {
+        request_dependents(state, id, before);
+    }
     let (subject, keeps_rows) = match (id, before, state.resource(id)) {
         (_, before, after) if before == after.as_ref() => return,
         (_, Some(Resource::View(before)), Some(Resource::View(after))) if has_same_rows(before, &after) => return,
@@ -38,10 +42,40 @@ pub(super) fn follow_resource(state: &mut ControlState, id: &ResourceId, before:
     schedule.published.take_if(|_| !keeps_rows);
 }
 
+/// Makes the materialized views due whose rows depend on a plain view or a source that has changed.
+fn request_dependents(state: &mut ControlState, id: &ResourceId, before: Option<&Resource>) {
+    let (Some(before), Some(after)) = (before, state.resource(id)) else { return };
+    let depends = |view: &View| match (before, &after) {
+        (Resource::View(before), Resource::View(after)) => {
+            // The readers of a materialized view are refreshed when it has published.
+            let has_changed = before.query != after.query || before.measures != after.measures;
+            has_changed
+                && after.materialized.is_none()
+                && view.list_used(&state.views).iter().any(|used| used.name == after.name)
+        }
+        (Resource::Source(before), Resource::Source(after)) => {
+            let has_moved = before.kind != after.kind || before.list_placing_options() != after.list_placing_options();
+            let mut tables = view.query.iter().flat_map(|query| &query.tables);
+            has_moved && tables.any(|table| table.source == after.name.as_str())
+        }
+        _ => false,
+    };
+    let views = state.views.values().map(|view| &view.value);
+    let dependents = views.filter(|view| view.materialized.is_some() && depends(view));
+    let subjects: Vec<String> = dependents.map(|view| qualify_view(&view.name)).collect();
+    for subject in subjects {
+        if let Some(schedule) = state.schedules.get_mut(&subject) {
+            schedule.requested = schedule.requested.max(Some(Extent::AsDeclared));
+        }
+    }
+}
+
 fn has_same_rows(one: &View, other: &View) -> bool {
-    let [own, others] =
-        [one, other].map(|view| view.materialized.as_ref().map(|how| (&how.source, &how.incremental_by)));
-    one.query == other.query && own == others
+    let is_stored_alike = match (&one.materialized, &other.materialized) {
+        (Some(one), Some(other)) => one.has_same_rows(other),
+        (one, other) => one == other,
+    };
+    one.query == other.query && is_stored_alike
 }
 
 pub(super) fn apply_command(state: &mut ControlState, subject: &str, command: &RunCommand) -> Result<()> {
@@ -57,6 +91,11 @@ pub(super) fn apply_command(state: &mut ControlState, subject: &str, command: &R
         .ok_or_else(|| MeshError::proposal_refused(format!("`{subject}` has no runs")))?;
     match *command {
         RunCommand::Fire { .. } | RunCommand::Deliver { .. } => return update_outbox(state, subject, command),
+        RunCommand::Withdraw { run } => {
+            if schedule.open.is_some_and(|open| open.id == run) {
+                schedule.published = None;
+            }
+        }
         RunCommand::Request { after, extent } => {
             if schedule.last_id == after || schedule.open.map_or(Extent::AsDeclared, |run| run.extent) < extent {
                 schedule.requested = schedule.requested.max(Some(extent));

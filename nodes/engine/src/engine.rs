@@ -13,7 +13,9 @@ use greylag_macros::outline_futures;
 use greylag_ports::{
     VisibleMetrics,
     digest::digest_value,
-    planner::{Catalog, ExecutablePlan, GenericPlan, ParsedStatement, PlanRequest, QueryEngine, SubqueryOpener},
+    planner::{
+        Catalog, ExecutablePlan, GenericPlan, Growth, ParsedStatement, PlanRequest, QueryEngine, SubqueryOpener,
+    },
     system_tables::system_table,
     worker::{Exchange, TaskSet},
 };
@@ -309,6 +311,18 @@ impl QueryEngine for Engine {
             let plan = bind_query(&self.sessions.statement(request), request, query, None, OwnTypes::new())?.logical;
             let types = analyzer::logical_types::list_result_types(plan).map_err(mesh_error)?;
             Ok(types.into_iter().enumerate().filter_map(|(at, of)| Some((at, of?.write_mark()))).collect())
+        })
+    }
+
+    fn trace_growth(&self, request: &PlanRequest, column: usize) -> Result<Growth> {
+        let Command::Query(query) = &parsed(request)?.command else { return Ok(Growth::default()) };
+        limits::with_room(|| {
+            let state = self.sessions.statement(request);
+            let plan = bind_query(&state, request, query, None, OwnTypes::new())?.logical;
+            let views = request.catalog.list_nested_views();
+            let mut statements = views.iter().map(|view| &view.query.statement).chain([&request.statement]);
+            let varies = statements.any(|statement| self.digest_query(&**statement).is_none());
+            analyzer::increments::trace_growth(&plan, column, varies)
         })
     }
 

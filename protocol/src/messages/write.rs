@@ -1,15 +1,17 @@
 //! What a coordinator asks of the edge of a writable source. Rows are staged, can then be read as the version of that
 //! name, and count only once they are committed: write, audit, publish. No edge holds anything between two steps.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef, TimeUnit};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     ErrorCode, MeshError, MeshId, Result,
     decimal::UNCONSTRAINED,
-    memories::Reassignment,
+    duration::DAY,
+    level::Level,
+    memories::{Erasure, Reassignment},
     postgres::ColumnType,
     schema::{LOGICAL_TYPE_MARK, WireSchema},
     state::StoredVersion,
@@ -19,6 +21,11 @@ use crate::{
 pub const TYPE_MARK: &str = "greylag.type";
 pub const NUMERIC: &str = "numeric";
 pub const TEXT_TYPES: [&str; 3] = ["json", "jsonb", "uuid"];
+/// The key in a stored column's metadata under which Spark notes a type such as `varchar(10)`.
+pub const LENGTH_MARK: &str = "__CHAR_VARCHAR_TYPE_STRING";
+
+/// Staged rows are committed within this time or never. Their files are deleted afterwards.
+pub const STAGED_AGE_MAX: Duration = DAY;
 
 /// Digits after the point that a decimal of more than 38 digits keeps.
 const WIDE_SCALE_MAX: i8 = 20;
@@ -49,6 +56,35 @@ pub enum WriteStep {
     Change(MemoryChange),
     /// Commits at once, to the table of memories. It can be repeated, and needs `Level::GOVERNANCE`.
     Reassign(Reassignment),
+    /// Does what `Clean` does, and replies when more will have expired. It needs `Level::WRITES`.
+    Expire { published: u64 },
+    /// Commits at once, to the table of memories. It can be repeated, and needs `Level::WRITES`.
+    EraseMemories(Erasure),
+}
+
+impl WriteStep {
+    /// Returns the level that the release of an edge must support to take this step.
+    pub fn level(&self) -> Level {
+        match self {
+            Self::Stage(Staging { merge: Some(_), .. }) | Self::Expire { .. } | Self::EraseMemories(_) => Level::WRITES,
+            Self::Reassign(_) => Level::GOVERNANCE,
+            Self::Open(_)
+            | Self::Stage(_)
+            | Self::Commit(_)
+            | Self::Discard(_)
+            | Self::Clean { .. }
+            | Self::Erase { .. }
+            | Self::Change(_) => Level::RESULTS,
+        }
+    }
+
+    /// Returns the columns of the rows that follow the request, if any do.
+    pub fn find_sent_columns(&self) -> Option<&SchemaRef> {
+        match self {
+            Self::Stage(staging) => Some(&staging.columns.0),
+            _ => None,
+        }
+    }
 }
 
 /// Deletes the owner's memory with this id, or all of them, and then adds the new one.
@@ -79,6 +115,24 @@ pub struct Staging {
     pub growing: Option<usize>,
     /// The base's rows below this value stay. `None`: all are replaced.
     pub keeps_below: Option<i64>,
+    /// It is set for an edge that supports `Level::WRITES`, which may then reply `Unchanged`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub merge: Option<Merge>,
+}
+
+/// How the rows of a refresh join the stored ones.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Merge {
+    /// The positions of the columns by which a new row replaces a stored one.
+    pub key: Vec<usize>,
+    /// Whether the key is only declared, so that the edge has to check that it is unique.
+    pub checks_key: bool,
+    pub partition_by: Vec<String>,
+    /// The watermark of the base, if rows are kept.
+    pub watermark: Option<i64>,
+    /// Whether an increment has all rows whose growing column is NULL. Otherwise such a row is an error.
+    pub has_nulls: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +147,52 @@ pub enum WriteReply {
     Reassigned {
         memories: u64,
     },
+    /// The staged rows equal the stored ones, so there is nothing to commit.
+    Unchanged,
+    /// `None` if no file waits for its deletion.
+    Expired {
+        next_in_ms: Option<u64>,
+    },
+}
+
+/// Returns the most characters that a stored column allows, if it has a limit.
+pub fn find_length_limit(stored: &Field) -> Option<usize> {
+    let (_, length) = stored.metadata().get(LENGTH_MARK)?.strip_suffix(')')?.split_once('(')?;
+    length.parse().ok()
+}
+
+/// Whether Delta writes the values of this type in a way that all readers take for the same partition.
+pub fn can_partition(stored: &DataType) -> bool {
+    stored.is_signed_integer() || matches!(stored, DataType::Utf8 | DataType::Date32 | DataType::Boolean)
+}
+
+/// Checks that a table can have these columns and partitions. GL3006 for a type that Delta lacks, and otherwise GL6002.
+pub fn check_storable(columns: &Schema, partition_by: &[String]) -> Result<()> {
+    let refuse = |message: String| Err(MeshError::invalid_resource(message));
+    if columns.fields().is_empty() {
+        return refuse("Delta cannot store rows without columns; select at least one".into());
+    }
+    let mut names = BTreeSet::new();
+    for field in columns.fields() {
+        choose_stored_field(field)?;
+        let name = field.name();
+        if !names.insert(name.to_lowercase()) {
+            return refuse(format!("two columns are named `{name}`, in which Delta ignores case; rename one with AS"));
+        }
+    }
+    for (position, name) in partition_by.iter().enumerate() {
+        let stored = columns.field_with_name(name).ok().map(choose_stored_field).transpose()?;
+        if !stored.is_some_and(|stored| can_partition(stored.data_type())) {
+            return refuse(format!("PARTITION BY `{name}`: no integer, text, date or boolean column has this name"));
+        }
+        if partition_by[..position].contains(name) {
+            return refuse(format!("PARTITION BY names `{name}` twice"));
+        }
+    }
+    if partition_by.len() == columns.fields().len() {
+        return refuse("PARTITION BY must leave at least one column for the files".into());
+    }
+    Ok(())
 }
 
 /// The column as Delta can hold it, with what Delta's type does not say in its metadata. GL3006 if it cannot.

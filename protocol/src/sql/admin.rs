@@ -5,18 +5,16 @@ use std::collections::BTreeMap;
 
 use super::{
     tokens::Token,
-    words::{Words, report_unsupported},
+    views::{names_view, read_view, read_view_name},
+    words::Words,
 };
 use crate::{
-    duration::{DURATION_FORM, parse_duration},
     error::{MeshError, Result},
     ids::{QueryId, SourceName},
+    memories::Erasure,
     name::dotted,
-    state::{Extent, Materialization, Resource, ResourceId, Sharing, SourceSpec, View},
+    state::{Extent, Resource, ResourceId, SourceSpec},
 };
-
-const MATERIALIZED_FORM: &str =
-    "CREATE MATERIALIZED VIEW name [IN source] [REFRESH EVERY 5 minutes] [INCREMENTAL BY column] AS SELECT ...";
 
 /// A statement that stands for an administrator call.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,6 +41,16 @@ pub enum AdminCommand {
     },
     /// `IF NOT EXISTS`.
     CreateIfMissing(Resource),
+    /// `DROP VIEW .. CASCADE`, which also drops the views that use it.
+    DropWithUsers {
+        view: String,
+        if_exists: bool,
+    },
+    RenameView {
+        from: String,
+        to: String,
+    },
+    EraseMemories(Erasure),
 }
 
 /// What `COMMENT ON` is about.
@@ -98,8 +106,11 @@ pub(super) fn parse_kill(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
     Ok(Some(AdminCommand::Kill(QueryId(id))))
 }
 
-/// `DROP kind [IF EXISTS] name`. `None` if `kind` is not a kind of resource.
+/// `DROP kind [IF EXISTS] name`, with `CASCADE` or `RESTRICT` for a view. `None` if `kind` is not a kind of resource.
 pub(super) fn parse_drop(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
+    if words.take_keyword("memories") {
+        return parse_erasure(words).map(Some);
+    }
     if words.take_keyword("materialized") && !words.peek().is_some_and(|token| token.is("view")) {
         return Err(words.report_expected("VIEW"));
     }
@@ -108,12 +119,49 @@ pub(super) fn parse_drop(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
     };
     let if_exists = words.take_keyword("if") && words.take_keyword("exists");
     let name = match kind {
-        "description" | "contract" | "pool" => dotted(read_parts(&mut words)?.iter().map(String::as_str)),
-        _ => read_resource_name(&mut words, kind)?,
+        "description" | "contract" | "pool" => dotted(words.read_parts()?.iter().map(String::as_str)),
+        "view" => read_view_name(&mut words)?,
+        _ => words.read_name(format_args!("the name of a {kind}"))?,
     };
     let id = ResourceId::named(kind, &name)?;
+    let cascades = kind == "view" && !words.take_keyword("restrict") && words.take_keyword("cascade");
     check_end(words)?;
-    Ok(Some(AdminCommand::Drop { id, if_exists }))
+    Ok(Some(if cascades {
+        AdminCommand::DropWithUsers { view: name, if_exists }
+    } else {
+        AdminCommand::Drop { id, if_exists }
+    }))
+}
+
+/// `DROP MEMORIES OF 'id' [IN ORGANISATION 'name']`, from `OF` on.
+fn parse_erasure(mut words: Words<'_>) -> Result<AdminCommand> {
+    if !words.take_keyword("of") {
+        return Err(words.report_expected("DROP MEMORIES OF 'id' [IN ORGANISATION 'name']"));
+    }
+    let id = words.read_text("the id of a principal")?;
+    let has_organisation = words.take_keywords(&["in", "organisation"]);
+    let organisation = has_organisation.then(|| words.read_text("the name of an organisation")).transpose()?;
+    check_end(words)?;
+    Ok(AdminCommand::EraseMemories(Erasure { id, organisation }))
+}
+
+/// `ALTER [MATERIALIZED] VIEW name RENAME TO name`. As in PostgreSQL, `ALTER TABLE views.name` does the same. `None` for
+/// any other `ALTER`.
+pub(super) fn parse_alter(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
+    let is_table = words.take_keyword("table");
+    if !is_table && !words.take_keyword("view") && !words.take_keywords(&["materialized", "view"]) {
+        return Ok(None);
+    }
+    if is_table && !words.clone().read_parts().is_ok_and(|parts| names_view(&parts) && parts.len() > 1) {
+        return Ok(None);
+    }
+    let from = read_view_name(&mut words)?;
+    if !words.take_keywords(&["rename", "to"]) {
+        return Err(words.report_expected("RENAME TO; CREATE OR REPLACE changes the rest of a view"));
+    }
+    let to = words.read_name("the new name")?;
+    check_end(words)?;
+    Ok(Some(AdminCommand::RenameView { from, to }))
 }
 
 /// `REFRESH MATERIALIZED VIEW [CONCURRENTLY] name [FULL] [WITH DATA]`. No refresh blocks a reader.
@@ -122,7 +170,7 @@ pub(super) fn parse_refresh(mut words: Words<'_>) -> Result<Option<AdminCommand>
         return Ok(None);
     }
     words.take_keyword("concurrently");
-    let view = read_resource_name(&mut words, "view")?;
+    let view = read_view_name(&mut words)?;
     let extent = if words.take_keyword("full") { Extent::Whole } else { Extent::AsDeclared };
     words.take_keywords(&["with", "data"]);
     check_end(words)?;
@@ -166,7 +214,7 @@ pub(super) fn parse_comment(mut words: Words<'_>) -> Result<Option<AdminCommand>
     let is_materialized = words.take_keyword("materialized");
     let mut kinds = kinds.into_iter().filter(|(kind, _)| !is_materialized || *kind == "view");
     let Some((_, on)) = kinds.find(|(kind, _)| words.take_keyword(kind)) else { return Ok(None) };
-    let name = read_parts(&mut words)?;
+    let name = words.read_parts()?;
     if !words.take_keyword("is") {
         return Err(words.report_expected("IS"));
     }
@@ -174,160 +222,6 @@ pub(super) fn parse_comment(mut words: Words<'_>) -> Result<Option<AdminCommand>
     check_end(words)?;
     // As in PostgreSQL, an empty text removes the comment too.
     Ok(Some(AdminCommand::Comment { on, name, text: text.filter(|text| !text.is_empty()) }))
-}
-
-/// The parts of `a."B".c`. A word includes the dots beside it.
-fn read_parts(words: &mut Words<'_>) -> Result<Vec<String>> {
-    let (mut parts, mut wants_part) = (Vec::new(), true);
-    loop {
-        match words.peek() {
-            Some(Token::Name(name)) if wants_part => {
-                parts.push(name.clone());
-                wants_part = false;
-            }
-            Some(Token::Word(word)) if wants_part != word.starts_with('.') && !word.contains("..") => {
-                parts.extend(word.split('.').filter(|part| !part.is_empty()).map(str::to_owned));
-                wants_part = word.ends_with('.');
-            }
-            _ if wants_part => return Err(words.report_expected("a name")),
-            _ => return Ok(parts),
-        }
-        words.next();
-    }
-}
-
-/// `views.name` is the view `name`.
-fn read_resource_name(words: &mut Words<'_>, kind: &str) -> Result<String> {
-    let name = words.read_name(format_args!("the name of a {kind}"))?;
-    Ok(name.strip_prefix("views.").unwrap_or(&name).to_owned())
-}
-
-/// `name [WITH (security_invoker = false)] [COMMENT 'text'] [MEASURES (revenue AS sum(price), ...)] AS query`
-fn read_view(mut words: Words<'_>, is_materialized: bool) -> Result<View> {
-    let name = read_resource_name(&mut words, "view")?;
-    let sharing = if words.take_keyword("with") { read_sharing(&mut words)? } else { None };
-    let materialized = is_materialized.then(|| read_materialization(&mut words)).transpose()?;
-    let description = words.take_keyword("comment").then(|| words.read_text("the comment")).transpose()?;
-    let measures = if words.take_keyword("measures") { read_measures(&mut words)? } else { BTreeMap::new() };
-    let Some(begin) = words.take_keyword_end("as") else {
-        let form = "CREATE VIEW name [COMMENT 'text'] [MEASURES (name AS aggregate)] AS SELECT ...";
-        return Err(words.report_expected(if is_materialized { MATERIALIZED_FORM } else { form }));
-    };
-    let end = if is_materialized { find_query_end(words.clone())? } else { words.sql.len() };
-    let sql = words.sql[begin..end].trim().trim_end_matches(';').trim_end().to_owned();
-    Ok(View { name, sql, description, measures, query: None, materialized, sharing })
-}
-
-/// `(security_invoker = false)` shares a view, as in PostgreSQL. Unlike there, it is not the default.
-fn read_sharing(words: &mut Words<'_>) -> Result<Option<Sharing>> {
-    let mut is_invoker = true;
-    let mut is_barrier = false;
-    let mut separator = '(';
-    while words.take_symbol(separator) {
-        separator = ',';
-        if words.take_keyword("security_invoker") {
-            is_invoker = read_switch(words)?;
-        } else if words.take_keyword("security_barrier") {
-            is_barrier = read_switch(words)?;
-        } else {
-            return Err(words.report_expected("security_invoker or security_barrier"));
-        }
-    }
-    if is_barrier && is_invoker {
-        return Err(words.report_expected("security_invoker = false, because only a shared view is a barrier"));
-    }
-    if separator == '(' || !words.take_symbol(')') {
-        return Err(words.report_expected("WITH (security_invoker = false) or WITH (security_invoker = true)"));
-    }
-    Ok((!is_invoker).then(Sharing::default))
-}
-
-/// An option without a value is switched on.
-fn read_switch(words: &mut Words<'_>) -> Result<bool> {
-    if !words.take_symbol('=') || words.take_keyword("true") || words.take_keyword("on") {
-        Ok(true)
-    } else if words.take_keyword("false") || words.take_keyword("off") {
-        Ok(false)
-    } else {
-        Err(words.report_expected("true or false"))
-    }
-}
-
-/// PostgreSQL writes `WITH DATA` after the query of a materialized view.
-fn find_query_end(mut words: Words<'_>) -> Result<usize> {
-    while let Some((token, begin, _)) = words.next() {
-        let mut ahead = words.clone();
-        let is_empty = token.is("with") && ahead.take_keyword("no");
-        match token.is("with") && ahead.take_keyword("data") && ahead.is_at_end() {
-            true if is_empty => return Err(report_unsupported("WITH NO DATA")),
-            true => return Ok(begin),
-            false => {}
-        }
-    }
-    Ok(words.sql.len())
-}
-
-fn read_materialization(words: &mut Words<'_>) -> Result<Materialization> {
-    let mut found = Materialization::default();
-    loop {
-        if words.take_keyword("in") {
-            found.source = words.read_name("the name of a writable source")?;
-        } else if words.take_keyword("refresh") {
-            let begin = words.take_keyword_end("every").ok_or_else(|| words.report_expected("EVERY"))?;
-            found.every_ms = Some(read_interval(words, begin)?);
-        } else if words.take_keyword("incremental") {
-            words.take_keyword_end("by").ok_or_else(|| words.report_expected("BY"))?;
-            found.incremental_by = Some(words.read_name("the name of a column")?);
-        } else {
-            return Ok(found);
-        }
-    }
-}
-
-/// `5 minutes`, `'5m'` or `INTERVAL '5' minute`, in milliseconds.
-fn read_interval(words: &mut Words<'_>, begin: usize) -> Result<u64> {
-    let begin = words.take_keyword_end("interval").unwrap_or(begin);
-    // The form with two tokens is tried first, because `0` is also a duration without its unit.
-    for last_token in [1, 0] {
-        let mut ahead = words.clone();
-        let Some((_, _, end)) = ahead.nth(last_token) else { continue };
-        if let Some(duration) = parse_duration(&words.sql[begin..end].replace('\'', "")) {
-            *words = ahead;
-            return Ok(duration.as_millis() as u64);
-        }
-    }
-    Err(MeshError::syntax(format!("what follows REFRESH EVERY must be {DURATION_FORM}")))
-}
-
-/// `(name AS aggregate, ...)`
-fn read_measures(words: &mut Words<'_>) -> Result<BTreeMap<String, String>> {
-    let mut measures = BTreeMap::new();
-    if words.take_symbol('(') {
-        loop {
-            let name = words.read_name("the name of a measure")?;
-            let Some(begin) = words.take_keyword_end("as") else { break };
-            let Some((separator, end)) = skip_list_item(words) else { break };
-            measures.insert(name, words.sql[begin..end].trim().to_owned());
-            if separator == ')' {
-                return Ok(measures);
-            }
-        }
-    }
-    Err(words.report_expected("MEASURES (name AS aggregate, ...)"))
-}
-
-/// Moves behind the `,` or `)` that ends an item of a list, and returns it with its place in the text.
-fn skip_list_item(words: &mut Words<'_>) -> Option<(char, usize)> {
-    let mut depth = 0_usize;
-    for (token, begin, _) in words {
-        match token {
-            Token::Symbol(separator @ (',' | ')')) if depth == 0 => return Some((separator, begin)),
-            Token::Symbol('(') => depth += 1,
-            Token::Symbol(')') => depth -= 1,
-            _ => {}
-        }
-    }
-    None
 }
 
 /// `name USING connector [WITH (option = 'value', ...)]`

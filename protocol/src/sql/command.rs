@@ -172,6 +172,7 @@ fn parse_for_coordinator(first: &str, words: Words<'_>) -> Result<Option<Command
     Ok(match first {
         "create" => admin::parse_create(words)?.map(Command::Admin),
         "drop" => admin::parse_drop(words)?.map(Command::Admin),
+        "alter" => admin::parse_alter(words)?.map(Command::Admin),
         "comment" => admin::parse_comment(words)?.map(Command::Admin),
         "refresh" => admin::parse_refresh(words)?.map(Command::Admin),
         "kill" => admin::parse_kill(words)?.map(Command::Admin),

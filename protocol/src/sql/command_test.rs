@@ -349,8 +349,12 @@ proptest! {
 
 #[test]
 fn the_clauses_of_a_materialized_view_come_in_any_order() {
-    let expected =
-        Materialization { source: "store".into(), every_ms: Some(300_000), incremental_by: Some("Day".into()) };
+    let expected = Materialization {
+        source: "store".into(),
+        every_ms: Some(300_000),
+        incremental_by: Some("Day".into()),
+        ..Default::default()
+    };
     for interval in ["5 minutes", "5m", "'5 Minutes'", "INTERVAL '5' MINUTE", "interval '300 seconds'"] {
         let mut clauses = [&format!("REFRESH EVERY {interval}"), "IN store", "INCREMENTAL BY \"Day\""];
         for _ in 0..clauses.len() {

@@ -13,6 +13,7 @@ mod lexemes_test;
 mod prepared;
 mod setting;
 mod tokens;
+mod views;
 mod words;
 
 pub use admin::{AdminCommand, Commented, Listing};

@@ -69,6 +69,48 @@ impl<'a> Words<'a> {
         }
     }
 
+    /// Reads the parts of `a."B".c`. A word includes the dots beside it.
+    pub(super) fn read_parts(&mut self) -> Result<Vec<String>> {
+        let mut parts = Vec::new();
+        let mut wants_part = true;
+        loop {
+            match self.peek() {
+                Some(Token::Name(name)) if wants_part => {
+                    parts.push(name.clone());
+                    wants_part = false;
+                }
+                Some(Token::Word(word)) if wants_part != word.starts_with('.') && !word.contains("..") => {
+                    parts.extend(word.split('.').filter(|part| !part.is_empty()).map(str::to_owned));
+                    wants_part = word.ends_with('.');
+                }
+                _ if wants_part => return Err(self.report_expected("a name")),
+                _ => return Ok(parts),
+            }
+            self.next();
+        }
+    }
+
+    /// Reads `(name, ...)`.
+    pub(super) fn read_columns(&mut self) -> Result<Vec<String>> {
+        self.expect_symbol('(')?;
+        let mut names = vec![self.read_name("the name of a column")?];
+        while self.take_symbol(',') {
+            names.push(self.read_name("the name of a column")?);
+        }
+        self.expect_symbol(')')?;
+        Ok(names)
+    }
+
+    /// GL1001 unless this symbol comes next.
+    pub(super) fn expect_symbol(&mut self, symbol: char) -> Result<()> {
+        if self.take_symbol(symbol) { Ok(()) } else { Err(self.report_expected(format_args!("`{symbol}`"))) }
+    }
+
+    /// GL1001 unless this keyword comes next.
+    pub(super) fn expect_keyword(&mut self, keyword: &str) -> Result<()> {
+        if self.take_keyword(keyword) { Ok(()) } else { Err(self.report_expected(keyword.to_uppercase())) }
+    }
+
     /// Reads a string. `expected` is for the error.
     pub(super) fn read_text(&mut self, expected: &str) -> Result<String> {
         match self.tokens.next_if(|(token, ..)| matches!(token, Token::Text(_))) {

@@ -83,6 +83,11 @@ impl Finding {
 }
 
 impl Contract {
+    /// Whether it has a promise whose breach keeps the rows of a materialized view from being published.
+    pub fn guards_rows(&self) -> bool {
+        !self.columns.is_empty() || !self.checks.is_empty()
+    }
+
     /// One for each promise. Published rows grow older between runs, so their freshness is judged now.
     pub fn list_findings(&self, schedule: Option<&Schedule>, now_unix_ms: u64) -> Vec<Finding> {
         let (last, published) = schedule.map_or((None, None), |of| (of.last.as_ref(), of.published.as_ref()));

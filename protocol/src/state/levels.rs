@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Allowed, CACHE_TTL, Command, ControlState, DesiredRole, GovernCommand, MEMORIES, Member, Period, QuotaCommand,
-    RegisterOp, Resource, ResourceId, Role, RoleCount, SourceSpec, WRITABLE,
+    Allowed, CACHE_TTL, Command, ControlState, DesiredRole, GovernCommand, MEMORIES, MEMORY_TTL, Member, Period,
+    QuotaCommand, RegisterOp, Resource, ResourceId, Role, RoleCount, RunCommand, SourceSpec, WRITABLE,
 };
 use crate::{ErrorCode, MeshError, NodeId, Result, level::Level, vault::VAULT_PREFIX};
 
@@ -73,7 +73,14 @@ impl Resource {
                 || [CACHE_TTL, WRITABLE, MEMORIES].iter().any(|option| source.options.contains_key(*option))
         };
         let is_materialized = matches!(self, Self::View(view) if view.materialized.is_some());
-        if self.has_roles_or_stored_secrets() {
+        let needs_writes = match self {
+            Self::View(view) => view.materialized.as_ref().is_some_and(|how| how.level() == Level::WRITES),
+            Self::Source(source) => source.options.contains_key(MEMORY_TTL),
+            _ => false,
+        };
+        if needs_writes {
+            Level::WRITES
+        } else if self.has_roles_or_stored_secrets() {
             Level::CREDENTIALS
         } else if matches!(self, Self::View(view) if view.sharing.is_some()) {
             Level::GOVERNANCE
@@ -105,6 +112,7 @@ impl Command {
             Self::PutGrant { grant } => grant.allowed.iter().flatten().map(Allowed::level).max().unwrap_or_default(),
             Self::PutResource { resource, .. } => resource.level(),
             Self::DeleteResource { id, .. } => id.level(),
+            Self::Run { command: RunCommand::Withdraw { .. }, .. } => Level::WRITES,
             Self::Run { .. } => Level::RESULTS,
             Self::SealSecret { .. } | Self::ShareSecret { .. } => Level::CREDENTIALS,
             Self::ApplyResources { put, .. } => put.iter().map(Resource::level).fold(Level::GOVERNANCE, Level::max),
@@ -179,6 +187,11 @@ impl ControlState {
             Some(member) if !member.is_edge_only() => self.level,
             Some(_) | None => self.releases.get(&node).map_or(Level::OLDEST, |known| known.level_max.min(self.level)),
         }
+    }
+
+    /// Whether a member's release knows the messages of a level, whatever the level of the mesh is.
+    pub fn supports_level(&self, node: NodeId, level: Level) -> bool {
+        self.find_level_of(node) >= level || self.releases.get(&node).is_some_and(|known| known.level_max >= level)
     }
 
     /// The highest level of a mesh in which this member can stay. The present one if its release is unknown.

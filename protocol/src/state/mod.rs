@@ -9,6 +9,7 @@ mod contract;
 mod governance;
 mod history;
 mod levels;
+mod materialization;
 mod metadata;
 mod organisation;
 mod pool;
@@ -34,6 +35,7 @@ pub use governance::{
 };
 pub use history::{History, ResourceChange};
 pub use levels::list_standard_roles;
+pub use materialization::{LookBack, Materialization, TimeOfDay};
 pub use metadata::{Chart, Dashboard, Description, GlossaryTerm, Metadata, Panel};
 pub use organisation::Organisation;
 pub use pool::{
@@ -51,7 +53,7 @@ pub use sealed::{SEALED, SEALED_BYTES_MAX, SealedSecret, SealedSecrets, SecretTe
 use serde::{Deserialize, Serialize};
 pub use trigger::{Condition, Firing, Outbox, PENDING_MAX, Trigger, name_trigger_subject};
 pub use user::User;
-pub use view::{Materialization, Sharing, VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views, qualify_view};
+pub use view::{Sharing, VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views, qualify_view};
 
 use crate::{
     ids::{Epoch, MeshId, NodeId, NodeUuid, SourceName},
@@ -228,6 +230,12 @@ pub const CACHE_TTL: &str = "cache_ttl";
 pub const WRITABLE: &str = "writable";
 /// The table of agents' memories, and the option of the writable source that has it.
 pub const MEMORIES: &str = "memories";
+/// The option of that source which says after what time a memory is deleted.
+pub const MEMORY_TTL: &str = "memory_ttl";
+/// The option of a writable source that says how long replaced versions stay readable.
+pub const RETENTION: &str = "retention";
+/// The retention of a source that states none.
+pub const USUAL_RETENTION: &str = "1 hour";
 /// Options that hold credentials and must therefore be references, for every kind of source.
 pub const SECRET_OPTIONS: [&str; 10] = [
     "password",
@@ -267,6 +275,16 @@ impl SourceSpec {
             .collect()
     }
 
+    /// Returns how long the replaced versions of its written tables stay readable.
+    pub fn find_retention(&self) -> Option<std::time::Duration> {
+        crate::duration::parse_duration(self.options.get(RETENTION).map_or(USUAL_RETENTION, String::as_str))
+    }
+
+    /// Lists the options that may have a part in which rows the source has.
+    pub fn list_placing_options(&self) -> Vec<(&String, &String)> {
+        self.options.iter().filter(|(option, _)| !is_tuning(option)).collect()
+    }
+
     fn has_flag(&self, option: &str) -> bool {
         matches!(self.options.get(option).map(String::as_str), Some("true" | "yes" | "on" | "1"))
     }
@@ -280,6 +298,14 @@ impl SourceSpec {
     pub fn accepts_join_keys(&self) -> bool {
         matches!(self.options.get(JOIN_KEYS).map(String::as_str), None | Some("true" | "yes" | "on" | "1"))
     }
+}
+
+/// Whether an option is known to have no part in which rows a source has.
+fn is_tuning(option: &str) -> bool {
+    // A REST source's options begin with the names of its tables, as in `connections.path`.
+    let last_part = option.rsplit('.').next().unwrap_or(option);
+    [CACHE_TTL, JOIN_KEYS, "password", "schemas"].contains(&option)
+        || ["tls", "timeout", "connections"].iter().any(|word| last_part.contains(word))
 }
 
 fn one() -> u32 {
@@ -373,6 +399,16 @@ impl ControlState {
 mod tests {
     #![expect(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn the_name_of_a_table_does_not_make_its_options_tuning() {
+        for option in ["tls_ca", "timeout_ms", "connections_max", "driver.login_timeout"] {
+            assert!(is_tuning(option), "{option}");
+        }
+        for option in ["path", "connections.path", "tls_certificates.rows", "timeouts.filters"] {
+            assert!(!is_tuning(option), "{option}");
+        }
+    }
 
     #[test]
     fn only_sources_whose_option_allows_it_accept_join_keys() {

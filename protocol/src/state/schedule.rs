@@ -82,6 +82,12 @@ pub struct Publication {
     /// See `Contract::freshness_column`.
     pub fresh_unix_ms: Option<u64>,
     pub published_unix_ms: u64,
+    /// A digest of what the rows needed of other materialized views. An increment is added only to the same basis.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub basis: String,
+    /// The last run that may have changed rows below the watermark. It is `None` if an earlier release has published.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rewritten_by: Option<u64>,
 }
 
 /// A committed version of a table in a writable source.
@@ -97,6 +103,9 @@ pub struct StoredVersion {
     /// The greatest value that the growing column has had: a number, days or microseconds.
     pub watermark: Option<i64>,
     pub rows: u64,
+    /// Whether its commit has left all rows below the former watermark as they were.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_grew: bool,
 }
 
 /// A table whose rows have gone into a materialized view. Policies are decided on it even while its source is away.
@@ -136,6 +145,8 @@ pub enum RunCommand {
     Fire { run: u64, after: u64, mark: u64, checked_unix_ms: u64, firings: Vec<Firing> },
     /// The receiver has accepted this firing.
     Deliver { id: String },
+    /// The published rows breach the view's contract, and are no longer served. Ignored unless this run is open.
+    Withdraw { run: u64 },
 }
 
 impl ControlState {

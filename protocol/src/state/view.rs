@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::Versioned;
+use super::{Materialization, Versioned};
 use crate::{
     ids::RESERVED_NAMES,
     name::{TableName, quote_identifier},
@@ -45,17 +45,6 @@ pub struct Sharing {
     pub owner: Option<Principal>,
     /// A digest of the organisations' views that it uses. Their managers could otherwise read with the owner's rights.
     pub delegated_views: String,
-}
-
-/// Where and when a view's rows are stored.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Materialization {
-    /// A writable source. The coordinator replaces an empty name by the only one.
-    pub source: String,
-    /// `None`: after the materialized views that it reads, and on request.
-    pub every_ms: Option<u64>,
-    /// A refresh replaces only the rows from the greatest value that this column has had.
-    pub incremental_by: Option<String>,
 }
 
 impl View {

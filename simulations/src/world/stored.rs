@@ -38,6 +38,7 @@ impl StoredTable {
                     fingerprint: staging.fingerprint,
                     watermark: values.last().copied(),
                     rows: values.len() as u64,
+                    only_grew: false,
                 };
                 self.staged.push(Content { version, values });
                 return Ok(WriteReply::Staged((self.staged.len() - 1).to_string()));
@@ -47,7 +48,8 @@ impl StoredTable {
                 let next = staged.filter(|staged| staged.version.number > self.commits.len() as u64).cloned();
                 self.commits.push(next.ok_or_else(|| MeshError::new(ErrorCode::WriteConflict, "the version exists"))?);
             }
-            WriteStep::Change(_) | WriteStep::Reassign(_) => return Err(refuse_writing()),
+            WriteStep::Change(_) | WriteStep::Reassign(_) | WriteStep::EraseMemories(_) => return Err(refuse_writing()),
+            WriteStep::Expire { .. } => return Ok(WriteReply::Expired { next_in_ms: None }),
             WriteStep::Discard(_) | WriteStep::Clean { .. } | WriteStep::Erase { .. } => return Ok(WriteReply::Done),
         }
         Ok(WriteReply::Version(self.commits.last().map(|commit| commit.version.clone()).unwrap_or_default()))

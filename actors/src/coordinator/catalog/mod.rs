@@ -40,7 +40,7 @@ use self::{
 pub use self::{
     known::{narrow_catalog, nothing},
     requested::requested,
-    views::{list_needed, point_at_storage},
+    views::list_needed,
 };
 use crate::{
     NodeCtx,

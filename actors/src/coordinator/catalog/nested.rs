@@ -1,5 +1,5 @@
-//! Resolves the views that a statement reads as tables: shared ones, those that policies name, and those that
-//! `unreadable` finds.
+//! Resolves the views that a statement reads as tables: shared ones, those that policies name, those that
+//! `unreadable` finds, and materialized ones whose query runs in a time zone of its own.
 //!
 //! INVARIANT: a view that the reader may not know of is not nested, so its name fails like that of no view.
 
@@ -21,7 +21,12 @@ use greylag_protocol::{
     statement::Session,
 };
 
-use super::{CatalogHandle, known::narrow_catalog, requested::requested};
+use super::{
+    CatalogHandle,
+    known::narrow_catalog,
+    requested::requested,
+    views::{check_query_served, find_own_zone},
+};
 use crate::{
     policy::port::{find_view_owner, is_private, report_ended_sharing},
     ports::planner::{Catalog, NestedView, NestedViews, ParsedStatement, References},
@@ -74,13 +79,21 @@ impl CatalogHandle {
     ) -> Result<NestedView> {
         let mut view = stored.value.clone();
         let described = describe_view(&view);
+        let zone = find_own_zone(state, reader, &view);
         if view.sharing.is_none() {
-            return Ok(NestedView::new(described, stored.version, self.resolve_query(&view, reader, count).await?));
+            check_query_served(state, &view)?;
+            let mut nested =
+                NestedView::new(described, stored.version, self.resolve_query(&view, reader, count).await?);
+            nested.zone = zone;
+            return Ok(nested);
         }
         let principal = find_view_owner(&self.ctx, state, &view).await?;
         self.look_for_inputs(&view).await;
         let owner = Session { principal, claims: Claims::default(), ..reader.clone() };
         let is_stored = self.choose_storage(state, &owner, &mut view).await?;
+        if !is_stored {
+            check_query_served(state, &view)?;
+        }
         let query = self.resolve_query(&view, &owner, count).await.map_err(|error| match error.code {
             ErrorCode::UnknownTable => report_ended_sharing(&view.name),
             ErrorCode::NoEdge => {
@@ -94,6 +107,7 @@ impl CatalogHandle {
         let mut nested = NestedView::new(described, stored.version, query);
         nested.owner = Some(owner.principal);
         nested.is_stored = is_stored;
+        nested.zone = zone.filter(|_| !is_stored);
         Ok(nested)
     }
 

@@ -12,11 +12,12 @@ use std::{
 
 use greylag_governance::policy::{describe_view, may_be_named};
 use greylag_protocol::{
-    Epoch, Result,
+    Epoch, ErrorCode, MeshError, Result,
     level::Level,
     messages::control::TableName,
-    state::{ControlState, Versioned, View, Views},
+    state::{ControlState, Versioned, View, Views, qualify_view},
     statement::Session,
+    text::zone::Zone,
     wire,
 };
 use lru::LruCache;
@@ -112,7 +113,9 @@ impl CatalogHandle {
                 continue;
             }
             inputs.insert(name.clone(), list_needed(state, view));
-            if (view.sharing.is_some() || may_be_named(state, view))
+            let has_own_zone = find_own_zone(state, session, view).is_some();
+            let is_withheld = check_query_served(state, view).is_err();
+            if (view.sharing.is_some() || may_be_named(state, view) || has_own_zone || is_withheld)
                 && let Some(query) = &mut view.query
             {
                 query.text.clear();
@@ -150,13 +153,17 @@ impl CatalogHandle {
         session: &Session,
         view: &mut View,
     ) -> Result<bool> {
+        if view.name_storage().is_some_and(|table| session.options.own_versions.contains_key(&table)) {
+            point_at_storage(view);
+            return Ok(true);
+        }
         let published = view
             .name_storage()
             .filter(|table| state.is_writable(&table.source) && state.find_publication(table).is_some());
         let Some(table) = published else { return Ok(false) };
         let may_read = may_read_stored(&self.ctx, session, table).await?;
         if may_read {
-            point_at_storage(view, "");
+            point_at_storage(view);
         }
         Ok(may_read)
     }
@@ -207,10 +214,38 @@ pub fn list_needed(state: &ControlState, view: &View) -> BTreeSet<TableName> {
     needed
 }
 
-/// Makes a materialized view read its table, with `clause` after its name, in place of its query.
-pub fn point_at_storage(view: &mut View, clause: &str) {
+/// Returns the zone in which a materialized view is computed, unless that is the session's.
+pub(super) fn find_own_zone(state: &ControlState, session: &Session, view: &View) -> Option<Zone> {
+    let zone = view.materialized.as_ref()?.find_zone();
+    (state.level >= Level::GOVERNANCE && zone != session.options.find_zone()).then_some(zone)
+}
+
+/// Fails if the query of a materialized view must not run in place of its table. Nothing checks the rows of that query,
+/// so it is served only while the view's last refresh has found that they keep its contract.
+pub(super) fn check_query_served(state: &ControlState, view: &View) -> Result<()> {
+    if view.materialized.is_none() || state.level < Level::GOVERNANCE {
+        return Ok(());
+    }
+    let subject = qualify_view(&view.name);
+    if !state.contracts.get(&subject).is_some_and(|contract| contract.value.guards_rows()) {
+        return Ok(());
+    }
+    let schedule = state.schedules.get(&subject);
+    let last_error = schedule.and_then(|schedule| schedule.last.as_ref()?.error.as_ref());
+    let why = if last_error.is_some_and(|error| error.code == ErrorCode::ContractBreached) {
+        "its last refresh has breached its contract"
+    } else if schedule.is_none_or(|schedule| schedule.published.is_none()) {
+        "no refresh has checked its contract yet"
+    } else {
+        return Ok(());
+    };
+    Err(MeshError::new(ErrorCode::ContractBreached, format!("the view `{}` cannot be read: {why}", view.name)))
+}
+
+/// Makes a materialized view read its table in place of its query.
+fn point_at_storage(view: &mut View) {
     if let (Some(TableName { source, schema, table }), Some(query)) = (view.name_storage(), &mut view.query) {
-        query.text = format!("SELECT * FROM \"{source}\".\"{schema}\".\"{table}\"{clause}");
+        query.text = format!("SELECT * FROM \"{source}\".\"{schema}\".\"{table}\"");
         query.tables.clear();
     }
 }

@@ -148,7 +148,9 @@ impl Pins {
             spread: query.id.0.as_u128() as u64,
         };
         let past = references.statement.past_tables(&references.catalog);
+        self.fixed.extend(query.session.options.own_versions.clone());
         self.fix_published(query, &authorized.grant, &past)?;
+        check_past_memories(query, references, &past)?;
         check_published(query, references, &authorized.grant, &past)?;
         omissions.omit_known_losses(query, references);
 
@@ -287,7 +289,8 @@ fn check_published(query: &Query, references: &References, grant: &Grant, past: 
     let state = query.ctx().mesh.state();
     for table in &references.tables {
         let storage = state.views.get(&table.table).and_then(|view| view.value.name_storage());
-        let is_published = grant.versions().iter().any(|(published, _)| published == table);
+        let is_published = grant.versions().iter().any(|(published, _)| published == table)
+            || query.session.options.own_versions.contains_key(table);
         if storage.as_ref() == Some(table) && !is_published && !has_version_of(past, table) {
             let view = &table.table;
             return Err(MeshError::invalid_resource(format!(
@@ -297,6 +300,15 @@ fn check_published(query: &Query, references: &References, grant: &Grant, past: 
         }
     }
     Ok(())
+}
+
+/// Past versions of the table of memories still have what their owners have asked to forget.
+fn check_past_memories(query: &Query, references: &References, past: &[TableName]) -> Result<()> {
+    let state = query.ctx().mesh.state();
+    match references.tables.iter().find(|table| state.is_memory_table(table) && has_version_of(past, table)) {
+        Some(table) => Err(MeshError::denied(format!("`{table}` has no past versions that statements may read"))),
+        None => Ok(()),
+    }
 }
 
 fn replace_tables(source: &SourceSchema, described: Vec<TableSchema>) -> SourceSchema {

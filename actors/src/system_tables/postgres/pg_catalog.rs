@@ -59,6 +59,10 @@ pub(super) fn list_rows(table: &str, objects: &Objects, session: &Session) -> Ve
             let views = tables.filter(|table| !table.is_base_table());
             views.map(|view| summarize_view(view, &session.principal)).collect()
         }
+        "pg_matviews" => {
+            let stored = tables.filter(|table| !table.is_base_table() && table.known.is_stored());
+            stored.map(|view| summarize_materialized_view(view, &session.principal)).collect()
+        }
         "pg_relation_names" => relation_names::list_oids(objects, session),
         "pg_relation_facts" => relation_names::list_facts(objects, session),
         "pg_object_definitions" => keys.flat_map(|(table, key)| list_definitions(table, key)).collect(),
@@ -126,6 +130,18 @@ fn summarize_view(view: &Object, reader: &Principal) -> Row {
         schemaname: view.schema.as_str(),
         viewname: view.name(),
         viewowner: DATABASE,
+        definition: view.known.show_view_sql(reader),
+    }
+}
+
+/// Makes a row of `pg_matviews`. A view counts as populated at any time, because its query answers until then.
+fn summarize_materialized_view(view: &Object, reader: &Principal) -> Row {
+    row! {
+        schemaname: view.schema.as_str(),
+        matviewname: view.name(),
+        matviewowner: DATABASE,
+        hasindexes: false,
+        ispopulated: true,
         definition: view.known.show_view_sql(reader),
     }
 }

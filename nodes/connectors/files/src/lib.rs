@@ -185,6 +185,10 @@ impl Connector for FilesConnector {
             let moved = self.memories.as_ref().ok_or_else(refuse_writing)?.reassign(reassignment).await;
             return Ok(WriteReply::Reassigned { memories: moved.map_err(|error| self.about(error))? });
         }
+        if let WriteStep::EraseMemories(erasure) = &request.step {
+            let deleted = self.memories.as_ref().ok_or_else(refuse_writing)?.erase(erasure).await;
+            return Ok(WriteReply::Changed { deleted: deleted.map_err(|error| self.about(error))? });
+        }
         if let WriteStep::Change(change) = request.step {
             let deleted = self.memories.as_ref().ok_or_else(refuse_writing)?.apply_change(change).await;
             return Ok(WriteReply::Changed { deleted: deleted.map_err(|error| self.about(error))? });

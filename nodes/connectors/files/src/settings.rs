@@ -9,7 +9,7 @@ use greylag_ports::edge::Options;
 use greylag_protocol::{
     Result,
     duration::{DURATION_FORM, parse_duration},
-    state::{MEMORIES, SourceSpec, WRITABLE},
+    state::{MEMORIES, MEMORY_TTL, RETENTION, SourceSpec, USUAL_RETENTION, WRITABLE},
 };
 
 use crate::{
@@ -62,6 +62,8 @@ pub(crate) struct Settings {
     /// Set if the source is writable: how long replaced versions stay readable.
     pub retention: Option<Duration>,
     pub has_memories: bool,
+    /// The age at which a memory is deleted.
+    pub memory_ttl: Option<Duration>,
 }
 
 /// What a source declares about its text files. `None` is left to a guess.
@@ -94,7 +96,7 @@ impl Settings {
     pub(crate) fn parse(spec: &SourceSpec, options: &Options) -> Result<Self> {
         let of_catalog = [&catalog_settings::OPTIONS[..], &web::OPTIONS].concat();
         let own: &[&str] = match spec.kind.as_str() {
-            "delta" => &[WRITABLE, MEMORIES, "retention"],
+            "delta" => &[WRITABLE, MEMORIES, MEMORY_TTL, RETENTION],
             "iceberg" => &of_catalog,
             _ => &FILE_OPTIONS,
         };
@@ -116,6 +118,7 @@ impl Settings {
             text: parse_text_options(&reader, format == "tsv")?,
             retention: parse_retention(&reader)?,
             has_memories: reader.flag(MEMORIES, false)?,
+            memory_ttl: parse_memory_ttl(&reader)?,
             catalog: CatalogSettings::parse(&reader)?,
         })
     }
@@ -123,14 +126,25 @@ impl Settings {
 
 fn parse_retention(reader: &OptionReader<'_>) -> Result<Option<Duration>> {
     if !reader.flag(WRITABLE, false)? {
-        let given = ["retention", MEMORIES].into_iter().find(|key| reader.text(key).is_some());
+        let given = [RETENTION, MEMORIES].into_iter().find(|key| reader.text(key).is_some());
         return given.map_or(Ok(None), |key| Err(reader.invalid(format!("option `{key}` needs `writable: true`"))));
     }
     if reader.text("table").or(reader.text("ignore")).is_some() || reader.required("path")?.contains(['*', '?', '[']) {
         return Err(reader.invalid("a writable source is a whole folder, without wildcards, `table` or `ignore`"));
     }
-    let retention = parse_duration(reader.text("retention").unwrap_or("1 hour"));
+    let retention = parse_duration(reader.text(RETENTION).unwrap_or(USUAL_RETENTION));
     retention.map(Some).ok_or_else(|| reader.invalid(format!("option `retention` must be {DURATION_FORM}")))
+}
+
+fn parse_memory_ttl(reader: &OptionReader<'_>) -> Result<Option<Duration>> {
+    let Some(text) = reader.text(MEMORY_TTL) else { return Ok(None) };
+    if !reader.flag(MEMORIES, false)? {
+        return Err(reader.invalid(format!("option `{MEMORY_TTL}` needs `memories: true`")));
+    }
+    match parse_duration(text) {
+        Some(ttl) if !ttl.is_zero() => Ok(Some(ttl)),
+        _ => Err(reader.invalid(format!("option `{MEMORY_TTL}` must be {DURATION_FORM}, and not 0"))),
+    }
 }
 
 fn parse_text_options(reader: &OptionReader<'_>, is_tsv: bool) -> Result<TextOptions> {

@@ -20,7 +20,9 @@ pub(crate) mod decorrelate;
 pub(crate) mod floats;
 pub(crate) mod frames;
 pub(crate) mod governed;
+pub(crate) mod increments;
 pub(crate) mod infinity;
+mod keys;
 pub(crate) mod limits;
 pub(crate) mod logical_types;
 pub(crate) mod memory;
@@ -30,6 +32,7 @@ pub(crate) mod parameters;
 pub(crate) mod partial;
 pub(crate) mod recipes;
 pub(crate) mod semantics;
+pub(crate) mod view_zone;
 pub(crate) mod workarounds;
 
 use std::sync::Arc;

@@ -23,7 +23,10 @@ use super::{
     withheld::{Mark, Text},
 };
 use crate::{
-    analyzer::governed::{GovernedTable, MaskedColumns, seal},
+    analyzer::{
+        governed::{GovernedTable, MaskedColumns, seal},
+        view_zone::ViewZone,
+    },
     catalog::find_view_name,
     error::{external, mesh_error},
     sql::statement::find_query,
@@ -79,7 +82,11 @@ impl Binder<'_> {
             obligation.is_none_or(|obligation| obligation.masks.is_empty() && obligation.hidden.is_empty());
         let mut order = if keeps_order { bound.order } else { Vec::new() };
         let result = QueryResult::project(bound.plan, outputs, order.iter_mut().map(|key| &mut key.expr).collect())?;
-        Ok(QueryResult { plan: binder.finish_plan(result.plan)?, order, ..result })
+        let mut plan = binder.finish_plan(result.plan)?;
+        if let Some(zone) = view.zone {
+            plan = ViewZone { view: &view.described.table, zone }.apply(plan)?;
+        }
+        Ok(QueryResult { plan, order, ..result })
     }
 
     fn govern_view(&self, result: QueryResult, mut obligation: TableObligation) -> Result<QueryResult> {

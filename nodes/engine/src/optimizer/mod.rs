@@ -18,4 +18,5 @@ mod reads;
 pub(crate) mod rules;
 mod shifted_sums;
 pub(crate) mod spillable;
+mod truncated_bounds;
 pub(crate) mod workarounds;

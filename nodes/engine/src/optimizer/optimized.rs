@@ -6,6 +6,7 @@ use greylag_protocol::Result;
 
 use super::{
     common_tables::optimize_shared, finest_groups::group_finest_first, reads, shifted_sums::share_shifted_sums,
+    truncated_bounds::add_implied_bounds,
 };
 use crate::{
     analyzer::{governed, limits::plan::check_optimized, memory},
@@ -32,7 +33,7 @@ impl Optimized {
         let optimize = |plan| {
             let optimized = memory::plain(state.optimizer().optimize(plan, state, |_, _| {})?)?;
             check_optimized(&optimized).map_err(external)?;
-            governed::lower(group_finest_first(share_shifted_sums(optimized)?)?)
+            governed::lower(group_finest_first(share_shifted_sums(add_implied_bounds(optimized)?)?)?)
         };
         let plan = match fallback.copies_common_tables {
             true => analyzed.and_then(optimize),

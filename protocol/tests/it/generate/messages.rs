@@ -17,7 +17,7 @@ use greylag_protocol::{
     dialect::StatementDialect,
     filter::{Comparison, FilterNode, FilterValue, LikePart, RowFilter, Term},
     level::{Level, Release},
-    memories::Reassignment,
+    memories::{Erasure, Reassignment},
     messages::{
         authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*,
         observed::RepeatedTask, relay::*, write::*,
@@ -203,6 +203,11 @@ impl Each for StepTimes {
         vec![times]
     }
 }
+impl Each for TimeOfDay {
+    fn each(dice: &mut Dice) -> Vec<Self> {
+        TimeOfDay::parse(&format!("{}:{:02}", dice.below(24), dice.below(60))).into_iter().collect()
+    }
+}
 impl Each for Level {
     fn each(dice: &mut Dice) -> Vec<Self> {
         vec![Level(Roll::roll(dice))]
@@ -301,9 +306,10 @@ enums! {
     JobState { Running, Done, Failed(0) }
     EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request }, Probe { spec, owner }, ListPrivileges { source, epoch, role }, RecallSchema { source, version, epoch } }
     EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0), Privileges(0), Recalled { schema, read_at } }
-    WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0), Reassign(0) }
-    WriteReply { Version(0), Staged(0), Done, Changed { deleted }, Reassigned { memories } }
-    RunCommand { Request { after, extent }, Claim { after, claims, node, now_unix_ms }, End { claims, run, published }, Fire { run, after, mark, checked_unix_ms, firings }, Deliver { id } }
+    WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0), Reassign(0), Expire { published }, EraseMemories(0) }
+    WriteReply { Version(0), Staged(0), Done, Changed { deleted }, Reassigned { memories }, Unchanged, Expired { next_in_ms } }
+    LookBack { Milliseconds(0), Count(0) } + non_exhaustive
+    RunCommand { Request { after, extent }, Claim { after, claims, node, now_unix_ms }, End { claims, run, published }, Fire { run, after, mark, checked_unix_ms, firings }, Deliver { id }, Withdraw { run } }
     Condition { Rows { sql }, Similar { text, threshold } }
     Extent { AsDeclared, Whole }
     PromiseKind { Columns, Check, Freshness }
@@ -485,12 +491,14 @@ structs! {
     Schedule { last_id, sequence, requested, open, last, published }
     OpenRun { id, extent, began_unix_ms, node, claims }
     EndedRun { id, began_unix_ms, ended_unix_ms, error, findings }
-    Publication { sequence, stored, inputs, fresh_unix_ms, published_unix_ms }
-    StoredVersion { number, name, run, fingerprint, watermark, rows }
+    Publication { sequence, stored, inputs, fresh_unix_ms, published_unix_ms, basis, rewritten_by }
+    StoredVersion { number, name, run, fingerprint, watermark, rows, only_grew }
     Input { table, columns, read, origin }
-    Materialization { source, every_ms, incremental_by }
+    Materialization { source, every_ms, incremental_by, refresh_at, time_zone, look_back, unique_key, partition_by }
     WriteRequest { writer, table, step }
-    Staging { run, base, fingerprint, columns, growing, keeps_below }
+    Staging { run, base, fingerprint, columns, growing, keeps_below, merge }
+    Merge { key, checks_key, partition_by, watermark, has_nulls } = (Merge::default())
+    Erasure { id, organisation } = (Erasure::default())
     Metadata { descriptions, terms, dashboards }
     Description { name, text, owner, terms }
     GlossaryTerm { name, definition, owner }
@@ -554,7 +562,7 @@ structs! {
     Source { spec, version }
     Grant { id, public_key, uses_left, expires_unix_ms, allowed }
     JoinTokenInfo { id, uses_left, expires_unix_ms, allowed }
-    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, stage_output, dialect, repair, partial_results, skips_cache, wide_decimals, trace, resume, described } + transaction + connection + written_by
+    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, stage_output, dialect, repair, partial_results, skips_cache, wide_decimals, trace, resume, described } + own_versions + transaction + connection + written_by
     Turns { count, first_us, interval_ns }
     TraceParent { trace, span, is_sampled }
     MeshOverview { node, leader, members }

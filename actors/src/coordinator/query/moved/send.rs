@@ -57,6 +57,10 @@ pub(in crate::coordinator::query) async fn run_elsewhere(inputs: RunInputs<'_>) 
     if restarts.run() > 1 || query.moved.is_some() || pins.transaction.is_some() {
         return None;
     }
+    // The other coordinator would not know of versions that only this session has.
+    if !query.session.options.own_versions.is_empty() {
+        return None;
+    }
     // Some system tables show what only this node knows.
     if prepared.grant.tables().iter().any(|table| system_catalog::schema_of(table).is_some()) {
         return None;

@@ -1,5 +1,6 @@
 //! Reads the log of a Delta table with `delta_kernel`, for both the reader in `lakes` and the writer. The kernel blocks.
 
+pub(crate) mod bounds;
 pub(crate) mod engine;
 
 use std::sync::Arc;

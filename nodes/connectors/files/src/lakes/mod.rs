@@ -82,12 +82,6 @@ impl<Note: Clone> Recent<Note> {
     }
 }
 
-/// Returns a string that is greater than all strings with this prefix, unless there is none.
-fn follow_prefix(prefix: &str) -> Option<String> {
-    let (at, next) = prefix.char_indices().rev().find_map(|(at, last)| Some((at, (last..=char::MAX).nth(1)?)))?;
-    Some(format!("{}{next}", &prefix[..at]))
-}
-
 fn report_replaced(table: &str) -> MeshError {
     MeshError::source_refused(format!(
         "the version of `{table}` that was pinned no longer exists: it has expired, or been replaced"

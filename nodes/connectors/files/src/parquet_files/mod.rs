@@ -72,7 +72,7 @@ pub(crate) use self::{
     reader::LastRead,
     sample::is_in_sample,
     selective::SelectiveScanExec,
-    skipping::{ColumnBounds, FileFilter},
+    skipping::{ColumnBounds, FileFilter, follow_prefix},
 };
 
 /// Longest rows whose texts are read as views. A view keeps the whole page in memory, also if few of its rows remain.

@@ -34,6 +34,12 @@ pub(crate) struct ColumnBounds {
     pub nulls: Option<ArrayRef>,
 }
 
+/// Returns a string that is greater than all strings with this prefix, unless there is none.
+pub(crate) fn follow_prefix(prefix: &str) -> Option<String> {
+    let (at, next) = prefix.char_indices().rev().find_map(|(at, last)| Some((at, (last..=char::MAX).nth(1)?)))?;
+    Some(format!("{}{next}", &prefix[..at]))
+}
+
 /// The conditions of a scan, prepared for comparisons with bounds.
 pub(crate) struct FileFilter {
     predicate: Option<Arc<PruningPredicate>>,

@@ -1,4 +1,4 @@
-//! Converts the columns of a materialized view to Delta's types, and restores their own types when they are read.
+//! Converts the columns of a written table to Delta's types, and restores their own types when they are read.
 //! Whatever a Delta type cannot express is kept in the column's metadata, which other readers ignore.
 //!
 //! Stored columns must get their types back. Otherwise an enum would sort as text for a reader of the table, but by its
@@ -9,9 +9,8 @@
 
 use std::{ops::RangeInclusive, sync::Arc};
 
-use crate::{conform::simplify_column, table::Meaning};
 use arrow::{
-    array::{ArrayRef, AsArray},
+    array::{ArrayRef, AsArray, RecordBatch},
     compute::{cast, max, min},
     datatypes::{DataType, Decimal128Type, Decimal256Type, Field, Int64Type, Schema, SchemaRef},
 };
@@ -21,8 +20,11 @@ use greylag_protocol::{
     ErrorCode, MeshError, Result,
     decimal::UNCONSTRAINED,
     duration::DAY_MICROS,
-    messages::write::{NUMERIC, TEXT_TYPES, TYPE_MARK, choose_stored_field},
+    messages::write::{NUMERIC, TEXT_TYPES, TYPE_MARK, choose_stored_field, find_length_limit},
 };
+
+use super::errors::report_encoding_failure;
+use crate::{conform::simplify_column, table::Meaning};
 
 /// The dates that Delta can store, from the year 1 to 9999, in days since 1970.
 const DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
@@ -41,8 +43,31 @@ pub(crate) fn restore_columns(stored: &Schema) -> (SchemaRef, Vec<Meaning>) {
     (Arc::new(Schema::new(fields)), meanings)
 }
 
+/// Converts columns to those of a table. Fails with GL3020 or GL3021 if a value breaks what its column declares.
+pub(super) fn convert_batch(given: &[ArrayRef], columns: &SchemaRef) -> Result<RecordBatch> {
+    let mut converted = Vec::new();
+    for (values, column) in given.iter().zip(columns.fields()) {
+        let stored = convert_for_storage(values, column)?;
+        if !column.is_nullable() && stored.null_count() > 0 {
+            return Err(MeshError::new(ErrorCode::NullValue, format!("column `{}` cannot be NULL", column.name())));
+        }
+        check_lengths(&stored, column)?;
+        converted.push(stored);
+    }
+    RecordBatch::try_new(columns.clone(), converted).map_err(report_encoding_failure)
+}
+
+fn check_lengths(values: &ArrayRef, column: &Field) -> Result<()> {
+    let Some((texts, most)) = values.as_string_opt::<i32>().zip(find_length_limit(column)) else { return Ok(()) };
+    if texts.iter().flatten().any(|text| text.len() > most && text.chars().count() > most) {
+        let message = format!("a value of column `{}` has more than {most} characters", column.name());
+        return Err(MeshError::new(ErrorCode::TextTooLong, message));
+    }
+    Ok(())
+}
+
 /// Converts a column to the type of `field`. Fails with GL3011 if a value would change, or is a date that Delta lacks.
-pub(super) fn convert_for_storage(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
+fn convert_for_storage(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
     let stored_type = field.data_type();
     if let Ok(stored) = convert(column, stored_type)
         && keeps_values(column, &stored, stored_type)
@@ -52,7 +77,7 @@ pub(super) fn convert_for_storage(column: &ArrayRef, field: &Field) -> Result<Ar
     }
     let name = field.name();
     let message =
-        format!("a value of column `{name}` does not fit Delta's `{stored_type}`; round or cast it in the view");
+        format!("a value of column `{name}` does not fit Delta's `{stored_type}`; round or cast it in the query");
     Err(MeshError::new(ErrorCode::ValueOutOfRange, message))
 }
 

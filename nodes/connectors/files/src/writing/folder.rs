@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use greylag_connectors_base::threads::{await_io, blocking};
 use greylag_protocol::{ErrorCode, MeshError, Result};
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, path::Path as ObjectPath};
 
 use super::{errors::report_conflict, names::LOG_FOLDER};
 use crate::{Context, store::translate_store_error};
@@ -72,7 +72,7 @@ impl TableFolder {
     }
 
     /// Deletes files concurrently, in roughly the given order. A file that is already gone is no error.
-    pub(super) async fn delete_files(&self, files: Vec<ObjectMeta>) -> Result<()> {
+    pub(super) async fn delete_files(&self, files: Vec<ObjectPath>) -> Result<()> {
         self.request(|store| {
             let files = stream::iter(files).map(Ok);
             files.try_for_each_concurrent(DELETIONS_MAX, move |file| delete_if_present(store.clone(), file))
@@ -100,8 +100,8 @@ impl TableFolder {
     }
 }
 
-async fn delete_if_present(store: Arc<dyn ObjectStore>, file: ObjectMeta) -> object_store::Result<()> {
-    match store.delete(&file.location).await {
+async fn delete_if_present(store: Arc<dyn ObjectStore>, file: ObjectPath) -> object_store::Result<()> {
+    match store.delete(&file).await {
         Err(object_store::Error::NotFound { .. }) => Ok(()),
         deleted => deleted,
     }

@@ -1,24 +1,23 @@
-//! Reads and extends the Delta log of a written table.
-//!
-//! A commit stores its run as the version of a Delta transaction identifier. It stores its fingerprint, its watermark
-//! and the files that have rows at the watermark as properties of the table.
+//! Reads and extends the Delta log of a written table. A commit stores its run as the version of a Delta transaction
+//! identifier.
 
 use std::{
-    collections::BTreeMap,
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
 
-use arrow::datatypes::{DataType, Schema};
-use delta_kernel::{Snapshot, SnapshotRef, engine::arrow_conversion::TryFromArrow, schema::StructType};
+use arrow::datatypes::SchemaRef;
+use delta_kernel::SnapshotRef;
 use greylag_connectors_base::threads::blocking;
-use greylag_protocol::{MeshError, Result, state::StoredVersion, versions::AsOf};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use greylag_protocol::{MeshError, Result, messages::write::can_partition, state::StoredVersion, versions::AsOf};
+use serde_json::json;
 
 use super::{
+    data_file::DataFile,
+    definition::{Definition, FINGERPRINT},
+    features::{Effect, find_column_demand, find_property_demand, refuse_demand},
     folder::TableFolder,
-    names::{COMMIT_SUFFIX, LOG_FOLDER, find_run},
+    names::{LOG_FOLDER, find_run, name_commit},
 };
 use crate::{
     delta_log::{Log, engine::ConfinedEngine, name_version},
@@ -26,32 +25,25 @@ use crate::{
     table::Wanted,
 };
 
-/// The property with `StoredVersion::fingerprint`.
-pub(super) const FINGERPRINT: &str = "greylag.fingerprint";
-/// The property with `StoredVersion::watermark`.
-const WATERMARK: &str = "greylag.watermark";
-/// The property with the paths of the files that have rows at the watermark, separated by commas.
-const OPEN_FILES: &str = "greylag.openFiles";
-/// The property with the number of the version that has set the other properties.
-const VERSION: &str = "greylag.version";
-/// The property that says for how long checkpoints list removed files.
-const REMOVED_FILE_RETENTION: &str = "delta.deletedFileRetentionDuration";
-
-/// A Parquet file of a table.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct DataFile {
-    /// The path within the table's folder.
-    pub path: String,
-    pub bytes: u64,
-    pub rows: u64,
-    /// Whether the file has rows at the watermark, which the next incremental refresh replaces.
-    pub is_open: bool,
-}
-
 /// A committed version with its files.
 pub(super) struct TableVersion {
+    /// The log does not have the watermark, so it is not set here.
     pub version: StoredVersion,
+    pub definition: Definition,
     pub files: Vec<DataFile>,
+    pub snapshot: SnapshotRef,
+}
+
+/// The changes from one version to the next.
+pub(super) struct Commit<'a> {
+    pub run: u64,
+    /// The table's definition after the commit.
+    pub definition: &'a Definition,
+    pub removed: &'a [DataFile],
+    pub added: &'a [DataFile],
+    pub effect: Effect,
+    /// Whether the added files have exactly the rows of the removed ones.
+    pub is_compaction: bool,
 }
 
 #[derive(Clone)]
@@ -61,11 +53,17 @@ pub(super) struct TableLog {
     pub application: String,
     /// How long replaced versions stay readable.
     pub retention: Duration,
+    /// Whether runs follow each other, so that rows which an earlier run has staged can no longer be committed.
+    pub has_one_writer: bool,
 }
 
 impl TableLog {
     pub(super) fn open_engine(&self) -> Result<ConfinedEngine> {
         ConfinedEngine::new(&self.folder.context.store, &self.folder.path)
+    }
+
+    pub(super) fn open_kernel_log(&self) -> Result<Log> {
+        Ok(Log { engine: Arc::new(self.open_engine()?), folder: self.folder.path.clone() })
     }
 
     /// Returns the latest version, or `None` if there is no table. Fails with GL3003 if the folder has the files of
@@ -89,159 +87,122 @@ impl TableLog {
 
     /// Reads a version of a table that is known to exist.
     pub(super) async fn read_wanted(&self, wanted: Wanted) -> Result<TableVersion> {
-        let kernel_log = Log { engine: Arc::new(self.open_engine()?), folder: self.folder.path.clone() };
+        let kernel_log = self.open_kernel_log()?;
         let this = self.clone();
-        blocking(move || {
-            let snapshot = kernel_log.open_snapshot(&wanted)?;
-            this.describe_snapshot(&kernel_log, &snapshot)
-        })
-        .await
+        blocking(move || this.describe_snapshot(&kernel_log, kernel_log.open_snapshot(&wanted)?)).await
     }
 
     /// Commits version 0, which has no rows.
-    pub(super) async fn create_table(&self, columns: &Schema, fingerprint: String) -> Result<TableVersion> {
-        let version = StoredVersion { name: uuid::Uuid::new_v4().to_string(), fingerprint, ..StoredVersion::default() };
-        let actions = self.write_actions(&version, columns, &[], &[])?;
-        self.commit(0, actions).await
+    pub(super) async fn create_table(
+        &self,
+        columns: &SchemaRef,
+        partition_by: &[String],
+        fingerprint: String,
+    ) -> Result<TableVersion> {
+        let mut definition = Definition::new(columns, partition_by)?;
+        definition.set_property(FINGERPRINT, fingerprint);
+        let commit = Commit {
+            run: 0,
+            definition: &definition,
+            removed: &[],
+            added: &[],
+            effect: Effect::Keeps,
+            is_compaction: false,
+        };
+        self.create_commit(0, self.write_actions(None, &commit)?).await
+    }
+
+    /// Commits the version after `base`. Fails with GL3017 if that exists.
+    pub(super) async fn commit(&self, base: &TableVersion, commit: &Commit<'_>) -> Result<TableVersion> {
+        let actions = self.write_actions(Some(&base.definition), commit)?;
+        self.create_commit(base.version.number + 1, actions).await
     }
 
     /// Creates the commit file of a version, and reads that version back. Fails with GL3017 if the version exists.
-    pub(super) async fn commit(&self, number: u64, actions: String) -> Result<TableVersion> {
-        self.folder.create_file(format!("{LOG_FOLDER}/{number:020}{COMMIT_SUFFIX}"), actions.into()).await?;
+    pub(super) async fn create_commit(&self, number: u64, actions: String) -> Result<TableVersion> {
+        self.folder.create_file(name_commit(number), actions.into()).await?;
         self.read_version(number).await
     }
 
-    /// Writes the content of the commit file for `version`, whose name must begin with the table's id.
-    pub(super) fn write_actions(
-        &self,
-        version: &StoredVersion,
-        columns: &Schema,
-        removed: &[DataFile],
-        added: &[DataFile],
-    ) -> Result<String> {
+    /// Writes the content of a commit file. Fails with GL3003 if the table's features do not allow the commit.
+    pub(super) fn write_actions(&self, base: Option<&Definition>, commit: &Commit<'_>) -> Result<String> {
+        self.check_features(base.unwrap_or(commit.definition), commit.effect)?;
         let now_unix_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-        let schema = StructType::try_from_arrow(columns)
-            .map_err(|error| MeshError::source_refused(format!("Delta cannot store these columns: {error}")))?;
+        let changes_data = !commit.is_compaction;
+        let mut definition = commit.definition.clone();
+        definition.set_retention(self.retention);
+
         let mut actions = vec![json!({"commitInfo": {
             "timestamp": now_unix_ms,
-            "operation": "WRITE",
+            "operation": if changes_data { "WRITE" } else { "OPTIMIZE" },
             "engineInfo": "Greylag",
-            "run": version.run,
+            "run": commit.run,
         }})];
-        if let Some(protocol) = choose_protocol(columns, version.number) {
-            actions.push(json!({"protocol": protocol}));
-        }
-        actions.push(json!({"metaData": {
-            "id": version.name.split('/').next(),
-            "format": {"provider": "parquet", "options": {}},
-            "schemaString": json!(schema).to_string(),
-            "partitionColumns": [],
-            "configuration": self.list_properties(version, added),
-        }}));
-        actions.push(json!({"txn": {"appId": self.application, "version": version.run}}));
-        actions.extend(removed.iter().map(|file| build_remove_action(file, now_unix_ms)));
-        actions.extend(added.iter().map(|file| build_add_action(file, now_unix_ms)));
+        actions.extend(definition.list_actions(base));
+        actions.push(json!({"txn": {"appId": self.application, "version": commit.run}}));
+        actions.extend(commit.removed.iter().map(|file| file.write_removal(now_unix_ms, changes_data)));
+        actions.extend(commit.added.iter().map(|file| file.write_addition(now_unix_ms, changes_data)));
         Ok(actions.iter().map(|action| action.to_string() + "\n").collect())
     }
 
-    /// Reads the run, the properties and the files of a snapshot. The kernel blocks while it does so.
-    fn describe_snapshot(&self, kernel_log: &Log, snapshot: &SnapshotRef) -> Result<TableVersion> {
+    /// Fails with GL3003 if the table asks for anything that a commit with this effect would not honour.
+    pub(super) fn check_features(&self, definition: &Definition, effect: Effect) -> Result<()> {
+        let folder = &self.folder.path;
+        if let Some(unknown) = definition.protocol.find_unknown() {
+            return refuse_demand(folder, &unknown);
+        }
+        for (key, value) in definition.get_properties() {
+            if let Some(demand) = find_property_demand(key, value, effect) {
+                return refuse_demand(folder, &demand);
+            }
+        }
+        for column in definition.columns.flattened_fields() {
+            let name = column.name();
+            if let Some(demand) = column.metadata().keys().find_map(|key| find_column_demand(key)) {
+                return refuse_demand(folder, &format!("{demand} in `{name}`"));
+            }
+        }
+        for name in definition.get_partition_columns() {
+            if !definition.columns.field_with_name(name).is_ok_and(|column| can_partition(column.data_type())) {
+                return refuse_demand(folder, &format!("partitions by `{name}`"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the last run that has committed up to a snapshot. The kernel blocks while it looks for that.
+    pub(super) fn read_run(&self, kernel_log: &Log, snapshot: &SnapshotRef) -> Result<u64> {
         let run = snapshot
             .get_app_id_version(&self.application, &*kernel_log.engine)
-            .map_err(|error| kernel_log.translate(error))?
-            .ok_or_else(|| self.refuse_foreign())?;
-        let files = self.list_data_files(kernel_log, snapshot)?;
-        let version = StoredVersion {
-            number: snapshot.version(),
-            name: name_version(snapshot),
-            run: run.unsigned_abs(),
-            fingerprint: read_property(snapshot, FINGERPRINT).to_owned(),
-            watermark: read_watermark(snapshot),
-            rows: files.iter().map(|file| file.rows).sum(),
-        };
-        Ok(TableVersion { version, files })
+            .map_err(|error| kernel_log.translate(error))?;
+        run.map(i64::unsigned_abs).ok_or_else(|| self.refuse_foreign())
     }
 
-    fn list_data_files(&self, kernel_log: &Log, snapshot: &SnapshotRef) -> Result<Vec<DataFile>> {
-        let listed = kernel_log.list_files(snapshot, self.folder.context.settings.files_max)?;
+    /// Reads the run, the definition and the files of a snapshot. The kernel blocks while it does so.
+    fn describe_snapshot(&self, kernel_log: &Log, snapshot: SnapshotRef) -> Result<TableVersion> {
+        let run = self.read_run(kernel_log, &snapshot)?;
+        let definition = Definition::read(&snapshot)?;
+        let listed = kernel_log.list_files(&snapshot, self.folder.context.settings.files_max)?;
         // Only other programs write deletion vectors, and rewriting such a file would bring its deleted rows back.
         if listed.iter().any(|file| file.dv_info.has_vector()) {
-            return Err(self.refuse_foreign());
+            return refuse_demand(&self.folder.path, "a deletion vector");
         }
-        let open_files = read_property(snapshot, OPEN_FILES);
-        let files = listed.into_iter().map(|file| DataFile {
-            is_open: open_files.contains(&file.path),
-            bytes: file.size.unsigned_abs(),
-            rows: file.stats.map_or(0, |stats| stats.num_records),
-            path: file.path,
-        });
-        Ok(files.collect())
-    }
-
-    fn list_properties(&self, version: &StoredVersion, added: &[DataFile]) -> BTreeMap<&'static str, String> {
-        let mut properties = BTreeMap::new();
-        properties.insert(FINGERPRINT, version.fingerprint.clone());
-        properties.insert(VERSION, version.number.to_string());
-        properties.insert(REMOVED_FILE_RETENTION, format!("interval {} seconds", self.retention.as_secs()));
-        if let Some(watermark) = version.watermark {
-            let open_files: Vec<&str> =
-                added.iter().filter(|file| file.is_open).map(|file| file.path.as_str()).collect();
-            properties.insert(WATERMARK, watermark.to_string());
-            properties.insert(OPEN_FILES, open_files.join(","));
-        }
-        properties
+        let describe = |file| DataFile::describe(file, definition.get_partition_columns());
+        let files: Vec<DataFile> = listed.into_iter().map(describe).collect();
+        let version = StoredVersion {
+            number: snapshot.version(),
+            name: name_version(&snapshot),
+            run,
+            fingerprint: definition.get_property(FINGERPRINT).to_owned(),
+            watermark: None,
+            rows: files.iter().map(|file| file.rows).sum(),
+            only_grew: false,
+        };
+        Ok(TableVersion { version, definition, files, snapshot })
     }
 
     fn refuse_foreign(&self) -> MeshError {
         let message = format!("`{}` has files that this mesh has not written; move it away", self.folder.path);
         MeshError::source_refused(message)
     }
-}
-
-/// Returns a property of a table, or an empty string if it is not set.
-pub(super) fn read_property<'a>(snapshot: &'a Snapshot, key: &str) -> &'a str {
-    snapshot.table_properties().unknown_properties.get(key).map_or("", String::as_str)
-}
-
-/// Returns the watermark, unless another program has committed since it was set. After such a commit, a compaction for
-/// example, the open files are no longer known.
-fn read_watermark(snapshot: &Snapshot) -> Option<i64> {
-    if read_property(snapshot, VERSION) != snapshot.version().to_string() {
-        return None;
-    }
-    read_property(snapshot, WATERMARK).parse().ok()
-}
-
-/// Chooses the oldest Delta protocol that has the types of these columns. `None` keeps the table's present protocol,
-/// which must never be lowered.
-fn choose_protocol(columns: &Schema, number: u64) -> Option<Value> {
-    let has_local_timestamps =
-        columns.flattened_fields().iter().any(|field| matches!(field.data_type(), DataType::Timestamp(_, None)));
-    if has_local_timestamps {
-        Some(json!({
-            "minReaderVersion": 3,
-            "readerFeatures": ["timestampNtz"],
-            "minWriterVersion": 7,
-            "writerFeatures": ["appendOnly", "invariants", "timestampNtz"],
-        }))
-    } else if number == 0 {
-        Some(json!({"minReaderVersion": 1, "minWriterVersion": 2}))
-    } else {
-        None
-    }
-}
-
-fn build_remove_action(file: &DataFile, now_unix_ms: u64) -> Value {
-    json!({"remove": {"path": file.path, "deletionTimestamp": now_unix_ms, "dataChange": true}})
-}
-
-fn build_add_action(file: &DataFile, now_unix_ms: u64) -> Value {
-    json!({"add": {
-        "path": file.path,
-        "size": file.bytes,
-        "partitionValues": {},
-        "modificationTime": now_unix_ms,
-        "dataChange": true,
-        "stats": json!({"numRecords": file.rows}).to_string(),
-    }})
 }

@@ -1,12 +1,17 @@
 //! The manifest of staged rows. With it, any edge can read those rows as a version of their table, or commit them.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
+use arrow::datatypes::Schema;
+use datafusion::common::ScalarValue;
 use greylag_protocol::{MeshError, Result, schema::WireSchema};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    columns::restore_columns, errors::report_encoding_failure, folder::TableFolder, log::DataFile,
+    columns::restore_columns,
+    data_file::{DataFile, decode_path},
+    errors::report_encoding_failure,
+    folder::TableFolder,
     names::MANIFEST_SUFFIX,
 };
 use crate::{
@@ -22,13 +27,19 @@ use crate::{
 pub(super) struct Manifest {
     /// The name of the version that this one follows.
     pub base: String,
-    /// The number that this version gets when it is committed.
+    /// The number that this version gets if it is committed directly after its base.
     pub number: u64,
     pub columns: WireSchema,
     /// All files of this version, including those that it keeps from its base.
     pub files: Vec<DataFile>,
-    /// The content of the commit file.
+    /// The content of the commit file of a refresh.
     pub actions: String,
+    /// See `StoredVersion::watermark`.
+    #[serde(default)]
+    pub watermark: Option<i64>,
+    /// See `StoredVersion::only_grew`.
+    #[serde(default)]
+    pub only_grew: bool,
 }
 
 impl Manifest {
@@ -52,17 +63,35 @@ pub(crate) async fn open_staged(context: &Arc<Context>, place: &Place, path: &st
     let (columns, meanings) = restore_columns(&stored_columns);
     let mut located = Vec::new();
     for file in &files {
-        let location = context.store.locate(place, &join_path(path, &file.path), file.bytes)?;
-        located.push((location, Some(file.rows)));
+        let whole_path = decode_path(&file.path).map_or_else(|| file.path.clone(), |own| join_path(path, own.as_ref()));
+        let location = context.store.locate(place, &whole_path, file.bytes)?;
+        located.push((location, (file.rows > 0).then_some(file.rows)));
     }
-    // A written table is not partitioned, so all files belong to one partition without values.
-    let partitions = Partitions { constants: vec![Vec::new()], of_file: vec![0; files.len()], ..Partitions::default() };
-    let listed = Arc::new(ListedFiles { files: located, partitions });
+    let rows = located.iter().map(|(_, rows)| *rows).sum();
+    let listed = Arc::new(ListedFiles { files: located, partitions: list_partitions(&stored_columns, &files)? });
     let provider = Arc::new(ParquetTable::of_lake(context, &columns, listed, None));
-    let table = Arc::new(Table {
-        rows: Some(files.iter().map(|file| file.rows).sum()),
-        bytes: files.iter().map(|file| file.bytes).sum(),
-        ..Table::new(provider, &columns, &meanings)
-    });
-    Ok(Version { table, name: name.to_owned(), shown: "staged rows".to_owned(), is_lasting: true, content: None })
+    let bytes = files.iter().map(|file| file.bytes).sum();
+    let table = Arc::new(Table { rows, bytes, ..Table::new(provider, &columns, &meanings) });
+    let content = Some(name.to_owned());
+    Ok(Version { table, name: name.to_owned(), shown: "staged rows".to_owned(), is_lasting: true, content })
+}
+
+fn list_partitions(columns: &Schema, files: &[DataFile]) -> Result<Partitions> {
+    let names = files.iter().take(1).flat_map(|file| file.partition.keys());
+    let positions = names.filter_map(|name| columns.index_of(name).ok()).collect();
+    let mut partitions = Partitions { columns: positions, ..Partitions::default() };
+    let mut known = BTreeMap::new();
+    for file in files {
+        let next = known.len();
+        partitions.of_file.push(*known.entry(&file.partition).or_insert(next));
+        if known.len() > next {
+            let mut constants = Vec::new();
+            for position in &partitions.columns {
+                let value = file.read_partition_value(columns.field(*position), 1)?;
+                constants.push(value.and_then(|value| ScalarValue::try_from_array(&value, 0).ok()));
+            }
+            partitions.constants.push(constants);
+        }
+    }
+    Ok(partitions)
 }

@@ -13,22 +13,26 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use datafusion::common::ScalarValue;
 use delta_kernel::Snapshot;
 use greylag_connectors_base::threads::get_io_runtime;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    memories::{Reassignment, build_memory_schema},
+    memories::{Erasure, Reassignment, build_memory_schema},
     messages::write::MemoryChange,
-    state::{MEMORIES, StoredVersion},
+    state::MEMORIES,
 };
 use tokio::sync::{Mutex, oneshot};
 
 use super::{
     clean::{CHECKPOINT_EVERY, clean_table},
+    definition::FINGERPRINT,
     errors::report_conflict,
+    features::{Effect, refuse_demand},
     folder::TableFolder,
-    log::{FINGERPRINT, TableLog, TableVersion, read_property},
-    segments::{Rewrite, TimedChange, is_segment},
+    log::{Commit, TableLog, TableVersion},
+    pruning::{FileBounds, SoughtValues},
+    segments::{CREATED_COLUMN, Rewrite, TimedChange, is_segment, refuse_type},
 };
 use crate::{Context, store::join_path, table::Wanted};
 
@@ -59,10 +63,12 @@ impl MemoryTable {
     pub(crate) async fn open(context: &Arc<Context>) -> Result<Arc<Self>> {
         let folder = TableFolder { context: context.clone(), path: join_path(context.store.get_path(), MEMORIES) };
         let retention = context.settings.retention.unwrap_or_default().min(RETENTION_MAX);
-        let log = TableLog { folder, application: APPLICATION.into(), retention };
+        let log = TableLog { folder, application: APPLICATION.into(), retention, has_one_writer: true };
         let table = Arc::new(Self { log, waiting: Default::default(), turn: Mutex::new(()) });
         table.read_or_create().await?;
-        let pause = retention.clamp(CLEANING_PAUSE_MIN, CLEANING_PAUSE_MAX);
+        let pause = retention
+            .min(context.settings.memory_ttl.unwrap_or(retention))
+            .clamp(CLEANING_PAUSE_MIN, CLEANING_PAUSE_MAX);
         get_io_runtime()?.spawn(keep_clean(Arc::downgrade(&table), pause));
         Ok(table)
     }
@@ -88,13 +94,59 @@ impl MemoryTable {
         let mut latest = self.split_foreign_files(self.read_or_create().await?).await?;
         let mut moved = 0;
         for segment in latest.files.clone() {
-            let mut rewrite = Rewrite::new(&self.log.folder, get_time_bound(&latest) + 1);
+            let mut rewrite = self.begin_rewrite(&latest, get_time_bound(&latest) + 1)?;
             moved += rewrite.reassign_segment(&segment, &latest.files, reassignment).await?;
             if !rewrite.is_empty() {
                 latest = self.commit_rewrite(&latest, rewrite).await?;
             }
         }
         Ok(moved)
+    }
+
+    /// Deletes the memories of the owners that an administrator has named, and returns how many there were.
+    pub(crate) async fn erase(&self, erasure: &Erasure) -> Result<u64> {
+        let _turn = self.turn.lock().await;
+        let latest = self.split_foreign_files(self.read_or_create().await?).await?;
+        let mut rewrite = self.begin_rewrite(&latest, get_time_bound(&latest) + 1)?;
+        for segment in &latest.files {
+            let owner: Vec<Option<String>> =
+                serde_json::from_str(&rewrite.read_owner(segment).await?).unwrap_or_default();
+            if erasure.covers(&owner) {
+                rewrite.removed.push(segment.clone());
+            }
+        }
+        let erased = rewrite.removed.iter().map(|segment| segment.rows).sum();
+        if !rewrite.is_empty() {
+            self.commit_rewrite(&latest, rewrite).await?;
+        }
+        Ok(erased)
+    }
+
+    /// Deletes the memories that are older than `memory_ttl`. The caller must hold the turn.
+    async fn expire_memories(&self, latest: TableVersion) -> Result<()> {
+        let Some(ttl) = self.log.folder.context.settings.memory_ttl else { return Ok(()) };
+        let latest = self.split_foreign_files(latest).await?;
+        let oldest_unix_us = UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(ttl).as_micros() as i64;
+        let created =
+            latest.definition.columns.field_with_name(CREATED_COLUMN).map_err(|_| refuse_type(CREATED_COLUMN))?;
+        let greatest = ScalarValue::from(oldest_unix_us).cast_to(created.data_type()).ok();
+        let bounds = FileBounds::read(&self.log, &latest).await?;
+        let mut segments = latest.files.iter().collect();
+        bounds.narrow(&mut segments, created, &SoughtValues { greatest, has_values: true, ..SoughtValues::default() });
+
+        let mut rewrite = self.begin_rewrite(&latest, get_time_bound(&latest) + 1)?;
+        for segment in segments {
+            // A damaged segment must not keep the others from expiring.
+            if let Err(error) =
+                rewrite.expire_segment(segment, oldest_unix_us, !bounds.describes(segment, created)).await
+            {
+                tracing::warn!(%error, "expired memories could not be deleted");
+            }
+        }
+        if !rewrite.is_empty() {
+            self.commit_rewrite(&latest, rewrite).await?;
+        }
+        Ok(())
     }
 
     /// Commits the changes whose callers still wait, and answers each. The caller must hold the turn.
@@ -117,7 +169,7 @@ impl MemoryTable {
         let base = self.split_foreign_files(self.read_or_create().await?).await?;
         let now_unix_us = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
         let first_unix_us = now_unix_us.max(get_time_bound(&base) + 1);
-        let mut rewrite = Rewrite::new(&self.log.folder, first_unix_us + changes.len() as u64);
+        let mut rewrite = self.begin_rewrite(&base, first_unix_us + changes.len() as u64)?;
         let mut outcomes_by_time = BTreeMap::new();
         for (owner, own_changes) in group_by_owner(changes, first_unix_us) {
             let outcomes = match rewrite.apply_changes(&base.files, owner, &own_changes).await {
@@ -142,18 +194,40 @@ impl MemoryTable {
     /// version that has only segments.
     async fn split_foreign_files(&self, mut latest: TableVersion) -> Result<TableVersion> {
         while let Some(foreign) = latest.files.iter().find(|file| !is_segment(file)) {
-            let mut rewrite = Rewrite::new(&self.log.folder, get_time_bound(&latest) + 1);
+            let mut rewrite = self.begin_rewrite(&latest, get_time_bound(&latest) + 1)?;
             rewrite.split_by_owner(foreign).await?;
             latest = self.commit_rewrite(&latest, rewrite).await?;
         }
         Ok(latest)
     }
 
+    fn begin_rewrite(&self, base: &TableVersion, time_bound_unix_us: u64) -> Result<Rewrite<'_>> {
+        let definition = &base.definition;
+        if !definition.get_partition_columns().is_empty() {
+            return refuse_demand(&self.log.folder.path, "partitions");
+        }
+        let own_columns = build_memory_schema();
+        if let Some(lost) = own_columns.fields().iter().find(|own| definition.columns.index_of(own.name()).is_err()) {
+            return Err(refuse_type(lost.name()));
+        }
+        Ok(Rewrite::new(&self.log.folder, definition.columns.clone(), time_bound_unix_us))
+    }
+
     async fn commit_rewrite(&self, base: &TableVersion, rewrite: Rewrite<'_>) -> Result<TableVersion> {
-        let version =
-            StoredVersion { number: base.version.number + 1, run: rewrite.time_bound_unix_us, ..base.version.clone() };
-        let actions = self.log.write_actions(&version, &build_memory_schema(), &rewrite.removed, &rewrite.added)?;
-        self.log.commit(version.number, actions).await
+        let effect = match (rewrite.removed.is_empty(), rewrite.added.is_empty()) {
+            (true, _) => Effect::Keeps,
+            (false, true) => Effect::DropsFiles,
+            (false, false) => Effect::RewritesFiles,
+        };
+        let commit = Commit {
+            run: rewrite.time_bound_unix_us,
+            definition: &base.definition,
+            removed: &rewrite.removed,
+            added: &rewrite.added,
+            effect,
+            is_compaction: false,
+        };
+        self.log.commit(base, &commit).await
     }
 
     /// Returns the latest version, after creating the table if there is none.
@@ -161,7 +235,7 @@ impl MemoryTable {
         if let Some(latest) = self.log.read_latest().await? {
             return Ok(latest);
         }
-        match self.log.create_table(&build_memory_schema(), MEMORIES.into()).await {
+        match self.log.create_table(&build_memory_schema(), &[], MEMORIES.into()).await {
             // Another edge has created the table in the meantime.
             Err(error) if error.code == ErrorCode::WriteConflict => self.log.read_wanted(Wanted::Latest).await,
             created => created,
@@ -178,7 +252,7 @@ impl MemoryTable {
 /// Fails with GL3003 for a table of memories that is read through any other source or folder than its own. Only there
 /// do policy decisions add the filter on the owner.
 pub(crate) fn check_privacy(context: &Context, folder: &str, table: &Snapshot) -> Result<()> {
-    if read_property(table, FINGERPRINT) != MEMORIES {
+    if table.table_properties().unknown_properties.get(FINGERPRINT).is_none_or(|fingerprint| fingerprint != MEMORIES) {
         return Ok(());
     }
     if context.settings.has_memories && folder == join_path(context.store.get_path(), MEMORIES) {
@@ -201,15 +275,17 @@ fn group_by_owner<'a>(changes: &[&'a MemoryChange], first_unix_us: u64) -> BTree
     groups
 }
 
-/// Cleans the table regularly, so that forgotten memories leave the disk even if nobody writes again. The task ends
-/// when the table is dropped.
+/// Cleans the table regularly, so that forgotten and expired memories leave the disk even if nobody writes again. The
+/// task ends when the table is dropped.
 async fn keep_clean(table: Weak<MemoryTable>, pause: Duration) {
     loop {
         tokio::time::sleep(pause).await;
         let Some(table) = table.upgrade() else { return };
         let _turn = table.turn.lock().await;
-        if let Ok(Some(latest)) = table.log.read_latest().await {
-            table.clean_files(&latest).await;
+        let Ok(Some(latest)) = table.log.read_latest().await else { continue };
+        table.clean_files(&latest).await;
+        if let Err(error) = table.expire_memories(latest).await {
+            tracing::warn!(%error, "expired memories could not be deleted");
         }
     }
 }

@@ -3,10 +3,14 @@
 //! | module | does |
 //! |---|---|
 //! | `steps` | answers the write requests for the table of a materialized view |
-//! | `stage`, `manifest` | write a run's rows as Parquet files, and describe the version that they would make |
+//! | `stage`, `manifest` | merge a run's rows with the stored ones, and describe the version that they would make |
 //! | `memories`, `segments` | commit changes of memories, in files that each have one owner |
+//! | `compact` | merges small files |
 //! | `clean` | checkpoints the log, and deletes what no kept version needs |
-//! | `log` | reads a version, and writes the actions of the next |
+//! | `log`, `data_file` | read a version, and write the actions of the next |
+//! | `definition`, `features` | keep what other writers have set, and refuse what cannot be honoured |
+//! | `file_writer`, `statistics` | write rows as Parquet files, and describe those for the log |
+//! | `pruning`, `row_hash` | find the files and rows that a change concerns |
 //! | `columns` | converts columns to Delta's types, and back |
 //! | `folder`, `reader` | create, read and delete files |
 //! | `names`, `errors` | define the file names and the errors that these modules share |
@@ -19,15 +23,23 @@
 
 mod clean;
 mod columns;
+mod compact;
+mod data_file;
+mod definition;
 mod errors;
+mod features;
+mod file_writer;
 mod folder;
 mod log;
 mod manifest;
 mod memories;
 mod names;
+mod pruning;
 mod reader;
+mod row_hash;
 mod segments;
 mod stage;
+mod statistics;
 mod steps;
 
 pub(crate) use self::{

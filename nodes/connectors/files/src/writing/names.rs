@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `_delta_log/VERSION.json` | a commit; the version has 20 digits |
 //! | `_delta_log/VERSION.checkpoint.parquet` | a checkpoint |
-//! | `run-RUN-RANDOM-INDEX.parquet` | rows of a materialized view |
+//! | `run-RUN-RANDOM-INDEX.parquet` | rows |
 //! | `run-RUN-RANDOM.json` | the manifest of those rows |
 //! | `run-RUN-OWNER-RANDOM.parquet` | a segment of memories |
 
@@ -20,4 +20,13 @@ pub(crate) fn find_run(name: &str) -> Option<u64> {
     }
     let (run, _) = name.strip_prefix("run-")?.split_once('-')?;
     run.parse().ok()
+}
+
+pub(super) fn name_commit(number: u64) -> String {
+    format!("{LOG_FOLDER}/{number:020}{COMMIT_SUFFIX}")
+}
+
+/// Returns a new name for staged rows. The names of their files begin with it.
+pub(super) fn name_staged(run: u64) -> String {
+    format!("run-{run}-{:016x}", rand::random::<u64>())
 }

@@ -12,14 +12,11 @@ use std::{
 };
 
 use arrow::{
-    array::{
-        ArrayRef, AsArray, BooleanArray, ListArray, RecordBatch, StringArray, TimestampMicrosecondArray, new_null_array,
-    },
+    array::{ArrayRef, AsArray, BooleanArray, ListArray, RecordBatch, StringArray, TimestampMicrosecondArray},
     compute::filter_record_batch,
-    datatypes::{DataType, Float32Type},
+    datatypes::{Float32Type, SchemaRef},
 };
 use futures::TryStreamExt;
-use greylag_connectors_base::conversion::convert;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     memories::{MEMORIES_MAX, OWNER_COLUMN, Reassignment, build_memory_schema},
@@ -29,14 +26,23 @@ use greylag_protocol::{
 use parquet::{
     arrow::ArrowWriter,
     basic::Compression,
-    file::properties::{EnabledStatistics, WriterProperties},
+    file::{
+        metadata::ParquetMetaData,
+        properties::{EnabledStatistics, WriterProperties},
+    },
 };
 use ring::digest::{SHA256, digest};
 
 use super::{
-    errors::report_encoding_failure, folder::TableFolder, log::DataFile, names::find_run, reader::read_parquet,
+    data_file::DataFile,
+    errors::report_encoding_failure,
+    folder::TableFolder,
+    names::find_run,
+    reader::{conform_batch, read_rows},
+    statistics::write_statistics,
 };
 
+pub(super) const CREATED_COLUMN: &str = "created";
 const ID_COLUMN: &str = "id";
 /// Size up to which a segment is merged into any new segment that has room for it.
 const SMALL_BYTES: u64 = 64 << 10;
@@ -52,6 +58,8 @@ pub(super) struct TimedChange<'a> {
 /// The files that one commit removes and adds.
 pub(super) struct Rewrite<'a> {
     folder: &'a TableFolder,
+    /// The columns of the table, to which other programs may have added some.
+    columns: SchemaRef,
     /// The commit's time bound. It takes the place of the run in the names of the added files.
     pub time_bound_unix_us: u64,
     pub removed: Vec<DataFile>,
@@ -86,8 +94,8 @@ pub(super) fn is_segment(file: &DataFile) -> bool {
 }
 
 impl<'a> Rewrite<'a> {
-    pub(super) fn new(folder: &'a TableFolder, time_bound_unix_us: u64) -> Self {
-        Self { folder, time_bound_unix_us, removed: Vec::new(), added: Vec::new() }
+    pub(super) fn new(folder: &'a TableFolder, columns: SchemaRef, time_bound_unix_us: u64) -> Self {
+        Self { folder, columns, time_bound_unix_us, removed: Vec::new(), added: Vec::new() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -96,7 +104,7 @@ impl<'a> Rewrite<'a> {
 
     /// Replaces a file of another program, such as an import or a compaction, by segments for each of its owners.
     pub(super) async fn split_by_owner(&mut self, file: &DataFile) -> Result<()> {
-        let mut batches = read_parquet(self.folder, file, None).await?;
+        let mut batches = read_rows(self.folder, file, &self.columns).await?;
         while let Some(batch) = batches.try_next().await? {
             let owners = read_strings(&batch, OWNER_COLUMN)?;
             for owner in owners.iter().collect::<BTreeSet<_>>() {
@@ -117,22 +125,22 @@ impl<'a> Rewrite<'a> {
         files: &[DataFile],
         reassignment: &Reassignment,
     ) -> Result<u64> {
-        let batches: Vec<RecordBatch> = read_parquet(self.folder, segment, None).await?.try_collect().await?;
+        let batches: Vec<RecordBatch> = read_rows(self.folder, segment, &self.columns).await?.try_collect().await?;
         let Some(first) = batches.first() else { return Ok(0) };
         let former = read_strings(first, OWNER_COLUMN)?.pop().unwrap_or_default();
         let Some(owner) = add_issuer(&former, reassignment) else { return Ok(0) };
         let owner_digest = digest_owner(&owner);
         let mut replaced = BTreeSet::new();
         for file in files.iter().filter(|file| file.path.contains(&owner_digest)) {
-            replaced.extend(self.read_ids(file).await?);
+            replaced.extend(self.read_column(file, ID_COLUMN).await?);
         }
         let mut moved = Vec::new();
         for batch in &batches {
             let ids = read_strings(batch, ID_COLUMN)?;
             let (schema, mut columns, count) =
                 select_rows(batch, ids.iter().map(|id| !replaced.contains(id)))?.into_parts();
-            // The owner is the first column of `build_memory_schema`.
-            columns[0] = Arc::new(StringArray::new_repeated(&owner, count));
+            let position = schema.index_of(OWNER_COLUMN).map_err(report_encoding_failure)?;
+            columns[position] = Arc::new(StringArray::new_repeated(&owner, count));
             moved.push(RecordBatch::try_new(schema, columns).map_err(report_encoding_failure)?);
         }
         let written = self.write_segment(&owner, &moved).await?;
@@ -140,6 +148,37 @@ impl<'a> Rewrite<'a> {
         self.added.extend(written);
         self.removed.push(segment.clone());
         Ok(count)
+    }
+
+    /// Writes a segment again without the memories that were created before this time. A segment that has none of them
+    /// is rewritten only if it `lacks_statistics`.
+    pub(super) async fn expire_segment(
+        &mut self,
+        segment: &DataFile,
+        unix_us: i64,
+        lacks_statistics: bool,
+    ) -> Result<()> {
+        let batches: Vec<RecordBatch> = read_rows(self.folder, segment, &self.columns).await?.try_collect().await?;
+        let mut kept = Vec::new();
+        for batch in &batches {
+            let times = batch.column_by_name(CREATED_COLUMN).and_then(|times| times.as_primitive_opt());
+            let times: &TimestampMicrosecondArray = times.ok_or_else(|| refuse_type(CREATED_COLUMN))?;
+            kept.push(select_rows(
+                batch,
+                times.iter().map(|created| created.is_none_or(|created| created >= unix_us)),
+            )?);
+        }
+        if kept != batches || lacks_statistics {
+            let owner = self.read_owner(segment).await?;
+            let written = self.write_segment(&owner, &kept).await?;
+            self.added.extend(written);
+            self.removed.push(segment.clone());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn read_owner(&self, segment: &DataFile) -> Result<String> {
+        Ok(self.read_column(segment, OWNER_COLUMN).await?.pop().unwrap_or_default())
     }
 
     /// Applies the changes of one owner in order, and returns for each how many memories it has deleted. If the whole
@@ -163,7 +202,7 @@ impl<'a> Rewrite<'a> {
         own_files.sort_by_key(|file| file.bytes);
         let mut segments = Vec::new();
         for file in own_files {
-            segments.push(Segment { file, ids: self.read_ids(file).await? });
+            segments.push(Segment { file, ids: self.read_column(file, ID_COLUMN).await? });
         }
         let mut memories = OwnMemories::new(&segments);
         let outcomes = changes.iter().map(|change| memories.apply(change)).collect();
@@ -203,17 +242,19 @@ impl<'a> Rewrite<'a> {
         Ok(())
     }
 
-    async fn read_ids(&self, file: &DataFile) -> Result<Vec<String>> {
-        let mut batches = read_parquet(self.folder, file, Some(ID_COLUMN)).await?;
-        let mut ids = Vec::new();
+    /// Reads one column of strings.
+    async fn read_column(&self, file: &DataFile, name: &str) -> Result<Vec<String>> {
+        let column = self.columns.index_of(name).and_then(|position| self.columns.project(&[position]));
+        let mut batches = read_rows(self.folder, file, &Arc::new(column.map_err(|_| refuse_type(name))?)).await?;
+        let mut values = Vec::new();
         while let Some(batch) = batches.try_next().await? {
-            ids.extend(read_strings(&batch, ID_COLUMN)?);
+            values.extend(read_strings(&batch, name)?);
         }
-        Ok(ids)
+        Ok(values)
     }
 
     async fn read_kept_rows(&self, file: &DataFile, kept: &BTreeSet<&String>) -> Result<Vec<RecordBatch>> {
-        let mut batches = read_parquet(self.folder, file, None).await?;
+        let mut batches = read_rows(self.folder, file, &self.columns).await?;
         let mut kept_rows = Vec::new();
         while let Some(batch) = batches.try_next().await? {
             let ids = read_strings(&batch, ID_COLUMN)?;
@@ -228,10 +269,15 @@ impl<'a> Rewrite<'a> {
         if rows == 0 {
             return Ok(None);
         }
-        let content = encode_segment(batches).map_err(report_encoding_failure)?;
         let path =
             format!("run-{}-{}-{:016x}.parquet", self.time_bound_unix_us, digest_owner(owner), rand::random::<u64>());
-        let segment = DataFile { path: path.clone(), bytes: content.len() as u64, rows, is_open: false };
+        let mut segment = DataFile { path: path.clone(), rows, ..DataFile::default() };
+        let batches = batches.iter().map(|batch| conform_batch(batch, &segment, &self.columns));
+        let batches = batches.collect::<Result<Vec<_>>>()?;
+        let (content, footer) = encode_segment(&self.columns, &batches).map_err(report_encoding_failure)?;
+        segment.bytes = content.len() as u64;
+        // The log outlasts a forgotten memory, so it gets no bounds of texts.
+        segment.statistics = Some(write_statistics(&footer, &self.columns, |column| column.name() == CREATED_COLUMN));
         self.folder.create_file(path, content).await?;
         Ok(Some(segment))
     }
@@ -282,18 +328,19 @@ impl NextSegment {
 }
 
 /// Encodes rows as Parquet. A segment is not compressed, so that its size bounds the memory that a merge needs.
-fn encode_segment(batches: &[RecordBatch]) -> parquet::errors::Result<Vec<u8>> {
+fn encode_segment(columns: &SchemaRef, batches: &[RecordBatch]) -> parquet::errors::Result<(Vec<u8>, ParquetMetaData)> {
     let properties = WriterProperties::builder()
         .set_compression(Compression::UNCOMPRESSED)
         .set_dictionary_enabled(false)
         .set_column_dictionary_enabled(OWNER_COLUMN.into(), true)
         .set_statistics_enabled(EnabledStatistics::Chunk)
         .build();
-    let mut writer = ArrowWriter::try_new(Vec::new(), build_memory_schema(), Some(properties))?;
+    let mut writer = ArrowWriter::try_new(Vec::new(), columns.clone(), Some(properties))?;
     for batch in batches {
         writer.write(batch)?;
     }
-    writer.into_inner()
+    let footer = writer.finish()?;
+    Ok((std::mem::take(writer.inner_mut()), footer))
 }
 
 /// Returns the owner with the issuer as its fifth part, or `None` if it has one or is to stay.
@@ -323,31 +370,21 @@ fn build_row(owner: &str, id: &str, created_unix_us: u64, content: &MemoryConten
     ];
     let schema = build_memory_schema();
     let names = schema.fields().iter().map(|field| field.name());
-    let row = RecordBatch::try_from_iter(names.zip(columns)).map_err(report_encoding_failure)?;
-    select_rows(&row, std::iter::once(true))
+    RecordBatch::try_from_iter(names.zip(columns)).map_err(report_encoding_failure)
 }
 
-/// Returns the rows for which `is_selected` yields true, with the columns and types of the table of memories.
+/// Returns the rows for which `is_selected` yields true.
 fn select_rows(batch: &RecordBatch, is_selected: impl Iterator<Item = bool>) -> Result<RecordBatch> {
     let is_selected: BooleanArray = is_selected.map(Some).collect();
-    let selected = filter_record_batch(batch, &is_selected).map_err(report_encoding_failure)?;
-    let schema = build_memory_schema();
-    let mut columns = Vec::new();
-    for field in schema.fields() {
-        columns.push(read_column(&selected, field.name(), field.data_type())?);
-    }
-    RecordBatch::try_new(schema, columns).map_err(report_encoding_failure)
+    filter_record_batch(batch, &is_selected).map_err(report_encoding_failure)
 }
 
 /// Reads a column of strings, with an empty string for NULL.
 fn read_strings(batch: &RecordBatch, name: &str) -> Result<Vec<String>> {
-    let column = read_column(batch, name, &DataType::Utf8)?;
-    Ok(column.as_string::<i32>().iter().map(|value| value.unwrap_or_default().to_owned()).collect())
+    let texts = batch.column_by_name(name).and_then(|column| column.as_string_opt::<i32>());
+    Ok(texts.ok_or_else(|| refuse_type(name))?.iter().map(|value| value.unwrap_or_default().to_owned()).collect())
 }
 
-/// Reads a column as the given type. A column that the file lacks is all NULL.
-fn read_column(batch: &RecordBatch, name: &str, data_type: &DataType) -> Result<ArrayRef> {
-    let Some(column) = batch.column_by_name(name) else { return Ok(new_null_array(data_type, batch.num_rows())) };
-    convert(column, data_type)
-        .map_err(|_| MeshError::source_refused(format!("a file of memories has another type in its column `{name}`")))
+pub(super) fn refuse_type(column: &str) -> MeshError {
+    MeshError::source_refused(format!("the table of memories lacks its column `{column}`, or has another type there"))
 }

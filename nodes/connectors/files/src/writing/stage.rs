@@ -1,239 +1,367 @@
-//! Stages the rows of a refresh: writes them as Parquet files, one file at a time in memory, and then their manifest.
+//! Stages the rows of a refresh: writes them as Parquet files, and then their manifest.
 //!
-//! An incremental refresh replaces the rows from the watermark on, so it rewrites the *open* files, which have such
-//! rows. That also merges small increments: the last file grows with each of them until it is full.
+//! An increment replaces the stored rows from a value of the growing column on, and those that have the key of a new
+//! row. It copies the other rows out of the files that it removes.
+//!
+//! INVARIANT: nothing is staged if the new rows equal those that they would replace.
+
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
-    array::{AsArray, BooleanArray, Int64Array, RecordBatch},
-    compute::{cast, filter_record_batch, max},
+    array::{Array, AsArray, BooleanArray, Int64Array, RecordBatch},
+    compute::{cast, filter_record_batch, max, not},
     datatypes::{DataType, Int64Type, SchemaRef},
 };
+use datafusion::common::ScalarValue;
 use futures::TryStreamExt;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, messages::write::Staging, schema::WireSchema, state::StoredVersion,
+    ErrorCode, MeshError, Result,
+    messages::write::{Merge, Staging, WriteReply},
+    schema::WireSchema,
     statement::BatchStream,
-};
-use parquet::{
-    arrow::{ArrowWriter, arrow_reader::ParquetRecordBatchReaderBuilder},
-    basic::Compression,
-    file::properties::WriterProperties,
 };
 
 use super::{
     clean::{delete_staged, delete_unfinished},
-    columns::{choose_columns, convert_for_storage},
+    columns::{choose_columns, convert_batch},
+    data_file::DataFile,
+    definition::{Definition, FINGERPRINT},
     errors::{report_conflict, report_encoding_failure},
-    log::{DataFile, TableLog, TableVersion},
+    features::Effect,
+    file_writer::FileWriter,
+    log::{Commit, TableLog, TableVersion},
     manifest::Manifest,
+    names::name_staged,
+    pruning::{FileBounds, SoughtValues},
+    reader::read_rows,
+    row_hash::{HASHES_MAX, RowDigest, collect_hashes, hash_rows},
 };
 
-/// Size at which a file is closed.
-const FILE_BYTES: usize = 32 << 20;
-/// Size at which the first files of an increment are closed. They are small because the next increment may have to
-/// rewrite them.
-const SMALL_FILE_BYTES: usize = 4 << 20;
-/// Number of files of an increment that are kept small.
-const SMALL_FILES_MAX: usize = 4;
-const ROW_GROUP_BYTES: usize = 8 << 20;
-/// Largest size of open files that are rewritten before the new rows are read. Larger ones are rewritten afterwards,
-/// because the statement that delivers the rows would count as abandoned in the meantime.
-const REWRITTEN_FIRST_BYTES_MAX: u64 = 64 << 20;
-
-/// Stages rows as the version after `base`, and returns their name. After an error, their files are deleted.
+/// Stages rows as the version after `base`. Unless the reply names them, their files are deleted.
 pub(super) async fn stage_rows(
     log: &TableLog,
     base: TableVersion,
     staging: Staging,
     rows: BatchStream,
-) -> Result<String> {
+) -> Result<WriteReply> {
     if base.version.number != staging.base || base.version.run >= staging.run {
         return Err(report_conflict());
     }
+    log.check_features(&base.definition, Effect::Keeps)?;
     let failed_runs = base.version.run + 1..staging.run;
     delete_unfinished(&log.folder, failed_runs).await?;
-    let name = format!("run-{}-{:016x}", staging.run, rand::random::<u64>());
-    let columns = choose_columns(&staging.columns.0)?;
-    let stager = Stager { log, name: &name, columns, staging, current: None, written: Vec::new() };
-    if let Err(error) = stager.write_version(base, rows).await {
+    let name = name_staged(staging.run);
+    let stager = Stager::new(log, &name, &base, &staging)?;
+    let outcome = stager.write_version(rows).await;
+    if !matches!(outcome, Ok(WriteReply::Staged(_))) {
         // If this fails too, a later run deletes the files.
         let _ = delete_staged(&log.folder, &name).await;
-        return Err(error);
     }
-    Ok(name)
+    outcome
 }
 
 /// Writes the files of one staged version.
 struct Stager<'a> {
     log: &'a TableLog,
-    /// The name of the staged rows, with which the name of each file begins.
     name: &'a str,
-    /// The columns with the types in which they are stored.
-    columns: SchemaRef,
-    staging: Staging,
-    current: Option<FileInProgress>,
-    written: Vec<WrittenFile>,
+    base: &'a TableVersion,
+    staging: &'a Staging,
+    merge: Merge,
+    /// The table's definition after the commit.
+    definition: Definition,
 }
 
-struct FileInProgress {
-    writer: ArrowWriter<Vec<u8>>,
-    /// The greatest value of the growing column so far.
+/// What is known about the rows that a refresh has delivered.
+#[derive(Default)]
+struct NewRows {
+    digest: RowDigest,
+    /// The digest of the rows below the former watermark.
+    settled: RowDigest,
+    /// The greatest value of the growing column.
     greatest: Option<i64>,
+    /// The sorted hashes of the keys of an increment.
+    keys: Vec<u128>,
+    key_values: Vec<SoughtValues>,
 }
 
-struct WrittenFile {
-    path: String,
-    bytes: u64,
-    rows: u64,
-    /// The greatest value of the growing column in this file.
-    greatest: Option<i64>,
+/// The files that a refresh removes.
+struct Removal {
+    files: Vec<DataFile>,
+    effect: Effect,
+    only_grew: bool,
 }
 
-impl Stager<'_> {
-    async fn write_version(mut self, base: TableVersion, mut rows: BatchStream) -> Result<()> {
-        let replaces_all = self.staging.keeps_below.is_none();
-        let (removed, kept): (Vec<_>, Vec<_>) = base.files.into_iter().partition(|file| replaces_all || file.is_open);
-        let removed_bytes: u64 = removed.iter().map(|file| file.bytes).sum();
-        if removed_bytes <= REWRITTEN_FIRST_BYTES_MAX {
-            self.copy_kept_rows(&removed).await?;
-            self.write_new_rows(&mut rows).await?;
-        } else {
-            self.write_new_rows(&mut rows).await?;
-            self.copy_kept_rows(&removed).await?;
+impl<'a> Stager<'a> {
+    fn new(log: &'a TableLog, name: &'a str, base: &'a TableVersion, staging: &'a Staging) -> Result<Self> {
+        let mut merge = staging.merge.clone().unwrap_or_default();
+        merge.watermark = merge.watermark.or(staging.keeps_below);
+        let columns = choose_columns(&staging.columns.0)?;
+        let mut definition = base.definition.clone();
+        if staging.keeps_below.is_some() && !definition.has_columns(&columns, &merge.partition_by) {
+            return Err(report_conflict());
         }
-        self.close_file().await?;
-        let manifest = self.build_manifest(base.version, kept, &removed)?;
-        manifest.write(&self.log.folder, self.name).await
+        if merge.key.iter().chain(&staging.growing).any(|position| *position >= columns.fields().len()) {
+            return Err(MeshError::internal("a refresh names a column that it does not have"));
+        }
+        definition.set_columns(&columns, &merge.partition_by)?;
+        definition.set_property(FINGERPRINT, staging.fingerprint.clone());
+        Ok(Self { log, name, base, staging, merge, definition })
     }
 
-    /// Copies the rows below the watermark out of the files that an increment removes. A full refresh copies nothing.
-    async fn copy_kept_rows(&mut self, files: &[DataFile]) -> Result<()> {
-        let Some(growing) = self.staging.growing else { return Ok(()) };
-        let Some(watermark) = self.staging.keeps_below else { return Ok(()) };
-        for DataFile { path, .. } in files {
-            let content = self.log.folder.read_file(path.clone()).await?;
-            let reader = ParquetRecordBatchReaderBuilder::try_new(content).and_then(|builder| builder.build());
-            for batch in reader.map_err(|_| report_damage(path))? {
-                let batch = batch.map_err(|_| report_damage(path))?;
-                let is_kept = BooleanArray::from_unary(&read_growing(&batch, growing)?, |value| value < watermark);
-                self.write_batch(filter_record_batch(&batch, &is_kept).map_err(report_encoding_failure)?).await?;
+    async fn write_version(&self, mut rows: BatchStream) -> Result<WriteReply> {
+        let mut writer = FileWriter::new(&self.log.folder, self.name, &self.definition)?;
+        let mut new = NewRows::default();
+        while let Some(batch) = rows.try_next().await? {
+            let batch = convert_batch(batch.columns(), &self.definition.columns)?;
+            self.note_new_rows(&mut new, &batch)?;
+            writer.write(&batch).await?;
+        }
+        new.keys.sort_unstable();
+
+        let removal = match self.staging.keeps_below {
+            Some(threshold) => self.replace_some(threshold, &new, &mut writer).await?,
+            None => self.replace_all(&new, &mut writer).await?,
+        };
+        let Some(Removal { files: removed, effect, only_grew }) = removal else { return Ok(WriteReply::Unchanged) };
+        let added = writer.finish().await?;
+        let commit = Commit {
+            run: self.staging.run,
+            definition: &self.definition,
+            removed: &removed,
+            added: &added,
+            effect,
+            is_compaction: false,
+        };
+        let actions = self.log.write_actions(Some(&self.base.definition), &commit)?;
+        let removed_paths: BTreeSet<&String> = removed.iter().map(|file| &file.path).collect();
+        let kept = self.base.files.iter().filter(|file| !removed_paths.contains(&file.path));
+        let manifest = Manifest {
+            base: self.base.version.name.clone(),
+            number: self.base.version.number + 1,
+            columns: WireSchema(self.definition.columns.clone()),
+            files: kept.chain(&added).cloned().collect(),
+            actions,
+            // The watermark never falls, even if the rows that had it are gone from the source.
+            watermark: new.greatest.max(self.merge.watermark),
+            only_grew,
+        };
+        manifest.write(&self.log.folder, self.name).await?;
+        Ok(WriteReply::Staged(self.name.to_owned()))
+    }
+
+    fn note_new_rows(&self, new: &mut NewRows, batch: &RecordBatch) -> Result<()> {
+        new.digest.add(batch)?;
+        let Some(growing) = self.read_growing(batch)? else { return Ok(()) };
+        if growing.null_count() > 0 && !self.merge.has_nulls {
+            let message = "the column of INCREMENTAL BY is NULL in a row, which no increment would find";
+            return Err(MeshError::new(ErrorCode::ValueOutOfRange, message));
+        }
+        new.greatest = new.greatest.max(max(&growing));
+        if self.staging.keeps_below.is_none() {
+            return Ok(());
+        }
+        new.settled.add(&self.select_settled(batch)?)?;
+        if !self.merge.key.is_empty() {
+            let keys = batch.project(&self.merge.key).map_err(report_encoding_failure)?;
+            collect_hashes(&mut new.keys, &keys, "use REFRESH MATERIALIZED VIEW .. FULL")?;
+            SoughtValues::widen_all(&mut new.key_values, &keys);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the refresh may end without a commit.
+    fn may_skip(&self) -> bool {
+        self.staging.merge.is_some() && self.definition == self.base.definition
+    }
+
+    /// Removes all files, unless they have just the new rows.
+    async fn replace_all(&self, new: &NewRows, writer: &mut FileWriter<'_>) -> Result<Option<Removal>> {
+        // The refresh repairs a table whose files cannot be read.
+        if self.may_skip()
+            && self.base.version.rows == new.digest.rows
+            && self.digest_stored_rows().await.is_ok_and(|stored| stored == new.digest)
+        {
+            return Ok(None);
+        }
+        if self.merge.checks_key {
+            self.check_written_keys(writer.close_files().await?, new.digest.rows).await?;
+        }
+        let effect = if self.base.files.is_empty() { Effect::Keeps } else { Effect::DropsFiles };
+        Ok(Some(Removal { files: self.base.files.clone(), effect, only_grew: false }))
+    }
+
+    async fn digest_stored_rows(&self) -> Result<RowDigest> {
+        let mut digest = RowDigest::default();
+        for file in &self.base.files {
+            let mut batches = read_rows(&self.log.folder, file, &self.definition.columns).await?;
+            while let Some(batch) = batches.try_next().await? {
+                digest.add(&batch)?;
+            }
+        }
+        Ok(digest)
+    }
+
+    /// Checks that the key is unique in these files. Each pass over them takes a share of the hashes that fits memory.
+    async fn check_written_keys(&self, files: &[DataFile], rows: u64) -> Result<()> {
+        let columns = self.project_key()?;
+        let passes = u128::from(rows.div_ceil(HASHES_MAX as u64));
+        for pass in 0..passes {
+            let mut keys = Vec::new();
+            for file in files {
+                let mut batches = read_rows(&self.log.folder, file, &columns).await?;
+                while let Some(batch) = batches.try_next().await? {
+                    keys.extend(hash_rows(&batch)?.into_iter().filter(|hash| hash % passes == pass));
+                }
+            }
+            keys.sort_unstable();
+            check_unique(&keys)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the files that have replaced rows, and copies their other rows. Does nothing if there is no news.
+    async fn replace_some(
+        &self,
+        threshold: i64,
+        new: &NewRows,
+        writer: &mut FileWriter<'_>,
+    ) -> Result<Option<Removal>> {
+        check_unique(&new.keys)?;
+        let bounds = FileBounds::read(self.log, self.base).await?;
+        let (mut affected, tail) = self.find_tail(threshold, &bounds).await?;
+        if self.may_skip() && tail == new.digest {
+            return Ok(None);
+        }
+        self.add_files_with_keys(&mut affected, new, &bounds).await?;
+
+        // The new rows get files of their own, because the next increment rewrites those at the watermark.
+        writer.close_files().await?;
+        let mut settled = RowDigest::default();
+        let mut effect = if affected.is_empty() { Effect::Keeps } else { Effect::DropsFiles };
+        affected.sort_by_key(|file| &file.partition);
+        for of_partition in affected.chunk_by(|one, other| one.partition == other.partition) {
+            for file in of_partition {
+                let mut batches = read_rows(&self.log.folder, file, &self.definition.columns).await?;
+                while let Some(batch) = batches.try_next().await? {
+                    let is_replaced = self.mark_replaced(&batch, threshold, &new.keys)?;
+                    settled.add(&self.select_settled(&select_rows(&batch, &is_replaced)?)?)?;
+                    let kept = select_rows(&batch, &not(&is_replaced).map_err(report_encoding_failure)?)?;
+                    if kept.num_rows() > 0 {
+                        effect = Effect::RewritesFiles;
+                    }
+                    writer.write(&kept).await?;
+                }
+            }
+            writer.close_files().await?;
+        }
+        let files = affected.into_iter().cloned().collect();
+        Ok(Some(Removal { files, effect, only_grew: settled == new.settled }))
+    }
+
+    /// Returns the files with rows from the threshold on, and the digest of these rows.
+    async fn find_tail(&self, threshold: i64, bounds: &FileBounds) -> Result<(Vec<&'a DataFile>, RowDigest)> {
+        let columns = &self.definition.columns;
+        let mut candidates: Vec<&DataFile> = self.base.files.iter().collect();
+        if let Some(growing) = self.staging.growing.map(|position| columns.field(position)) {
+            let least = ScalarValue::from(threshold).cast_to(growing.data_type()).ok();
+            let sought = SoughtValues { least, greatest: None, has_values: true, has_null: true };
+            bounds.narrow(&mut candidates, growing, &sought);
+        }
+        let mut affected = Vec::new();
+        let mut digest = RowDigest::default();
+        for file in candidates {
+            let rows_before = digest.rows;
+            let mut batches = read_rows(&self.log.folder, file, columns).await?;
+            while let Some(batch) = batches.try_next().await? {
+                digest.add(&select_rows(&batch, &self.mark_replaced(&batch, threshold, &[])?)?)?;
+            }
+            // A file of an earlier release has no statistics. It is rewritten once, so that it is not read for ever.
+            let is_described = || {
+                let mut stored = columns.fields().iter().filter(|column| !file.partition.contains_key(column.name()));
+                stored.any(|column| bounds.describes(file, column))
+            };
+            if digest.rows > rows_before || !is_described() {
+                affected.push(file);
+            }
+        }
+        Ok((affected, digest))
+    }
+
+    async fn add_files_with_keys(
+        &self,
+        affected: &mut Vec<&'a DataFile>,
+        new: &NewRows,
+        bounds: &FileBounds,
+    ) -> Result<()> {
+        if new.keys.is_empty() {
+            return Ok(());
+        }
+        let columns = self.project_key()?;
+        let known: BTreeSet<&String> = affected.iter().map(|file| &file.path).collect();
+        let mut candidates: Vec<&DataFile> =
+            self.base.files.iter().filter(|file| !known.contains(&file.path)).collect();
+        for (column, sought) in columns.fields().iter().zip(&new.key_values) {
+            bounds.narrow(&mut candidates, column, sought);
+        }
+        for file in candidates {
+            let mut batches = read_rows(&self.log.folder, file, &columns).await?;
+            while let Some(batch) = batches.try_next().await? {
+                if hash_rows(&batch)?.iter().any(|key| new.keys.binary_search(key).is_ok()) {
+                    affected.push(file);
+                    break;
+                }
             }
         }
         Ok(())
     }
 
-    async fn write_new_rows(&mut self, rows: &mut BatchStream) -> Result<()> {
-        while let Some(batch) = rows.try_next().await? {
-            let converted = self.convert_batch(&batch)?;
-            self.write_batch(converted).await?;
+    /// Marks the stored rows from the threshold on, those without a growing value, and those with one of the keys.
+    fn mark_replaced(&self, batch: &RecordBatch, threshold: i64, keys: &[u128]) -> Result<BooleanArray> {
+        let growing = self.read_growing(batch)?.ok_or_else(|| MeshError::internal("an increment does not grow"))?;
+        let mut is_replaced: Vec<bool> =
+            growing.iter().map(|value| value.is_none_or(|value| value >= threshold)).collect();
+        if !keys.is_empty() {
+            let own_keys = hash_rows(&batch.project(&self.merge.key).map_err(report_encoding_failure)?)?;
+            for (is_replaced, key) in is_replaced.iter_mut().zip(own_keys) {
+                *is_replaced |= keys.binary_search(&key).is_ok();
+            }
         }
-        Ok(())
+        Ok(is_replaced.into())
     }
 
-    fn convert_batch(&self, batch: &RecordBatch) -> Result<RecordBatch> {
-        let mut columns = Vec::new();
-        for (column, field) in batch.columns().iter().zip(self.columns.fields()) {
-            columns.push(convert_for_storage(column, field)?);
-        }
-        RecordBatch::try_new(self.columns.clone(), columns).map_err(report_encoding_failure)
-    }
-
-    /// Appends a batch to the current file, and closes the file if it is full.
-    async fn write_batch(&mut self, batch: RecordBatch) -> Result<()> {
-        if batch.num_rows() == 0 {
-            return Ok(());
-        }
-        let file = match &mut self.current {
-            Some(file) => file,
-            none => none.insert(FileInProgress::new(self.columns.clone())?),
+    /// Returns the rows below the former watermark.
+    fn select_settled(&self, batch: &RecordBatch) -> Result<RecordBatch> {
+        let Some((growing, watermark)) = self.read_growing(batch)?.zip(self.merge.watermark) else {
+            return Ok(batch.slice(0, 0));
         };
-        file.append(&batch, self.staging.growing)?;
-        if file.measure_bytes() >= self.choose_file_bytes() {
-            self.close_file().await?;
+        select_rows(batch, &BooleanArray::from_unary(&growing, |value| value < watermark))
+    }
+
+    /// Reads the growing column as integers, if the view has one.
+    fn read_growing(&self, batch: &RecordBatch) -> Result<Option<Int64Array>> {
+        let Some(position) = self.staging.growing else { return Ok(None) };
+        let stored = batch.column(position);
+        // The cast turns a value that is too large into NULL.
+        match cast(stored, &DataType::Int64) {
+            Ok(values) if values.null_count() == stored.null_count() => {
+                Ok(Some(values.as_primitive::<Int64Type>().clone()))
+            }
+            _ => Err(MeshError::new(ErrorCode::ValueOutOfRange, "the column of INCREMENTAL BY is too large in a row")),
         }
-        Ok(())
     }
 
-    fn choose_file_bytes(&self) -> usize {
-        let is_incremental = self.staging.keeps_below.is_some();
-        if is_incremental && self.written.len() < SMALL_FILES_MAX { SMALL_FILE_BYTES } else { FILE_BYTES }
-    }
-
-    /// Stores the current file, if there is one.
-    async fn close_file(&mut self) -> Result<()> {
-        let Some(FileInProgress { mut writer, greatest }) = self.current.take() else { return Ok(()) };
-        let rows = writer.finish().map_err(report_encoding_failure)?.file_metadata().num_rows().unsigned_abs();
-        let content = std::mem::take(writer.inner_mut());
-        let path = format!("{}-{:05}.parquet", self.name, self.written.len());
-        self.written.push(WrittenFile { path: path.clone(), bytes: content.len() as u64, rows, greatest });
-        self.log.folder.create_file(path, content).await
-    }
-
-    /// Describes the version that consists of the base's `kept` files and the written ones.
-    fn build_manifest(&self, base: StoredVersion, kept: Vec<DataFile>, removed: &[DataFile]) -> Result<Manifest> {
-        // The watermark never falls, even if the rows that had it are gone from the source.
-        let watermark = self.written.iter().filter_map(|file| file.greatest).chain(self.staging.keeps_below).max();
-        let added: Vec<DataFile> = self.written.iter().map(|file| file.describe(watermark)).collect();
-        let version = StoredVersion {
-            number: base.number + 1,
-            run: self.staging.run,
-            fingerprint: self.staging.fingerprint.clone(),
-            watermark,
-            ..base.clone()
-        };
-        let actions = self.log.write_actions(&version, &self.columns, removed, &added)?;
-        Ok(Manifest {
-            base: base.name,
-            number: version.number,
-            columns: WireSchema(self.columns.clone()),
-            files: kept.into_iter().chain(added).collect(),
-            actions,
-        })
+    fn project_key(&self) -> Result<SchemaRef> {
+        self.definition.columns.project(&self.merge.key).map(Arc::new).map_err(report_encoding_failure)
     }
 }
 
-impl FileInProgress {
-    fn new(columns: SchemaRef) -> Result<Self> {
-        let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
-        let writer = ArrowWriter::try_new(Vec::new(), columns, Some(properties)).map_err(report_encoding_failure)?;
-        Ok(Self { writer, greatest: None })
-    }
-
-    /// Appends a batch. `growing` is the position of the growing column, if the view has one.
-    fn append(&mut self, batch: &RecordBatch, growing: Option<usize>) -> Result<()> {
-        if let Some(growing) = growing {
-            let greatest_in_batch = max(&read_growing(batch, growing)?);
-            self.greatest = self.greatest.max(greatest_in_batch);
-        }
-        self.writer.write(batch).map_err(report_encoding_failure)?;
-        if self.writer.in_progress_size() >= ROW_GROUP_BYTES {
-            self.writer.flush().map_err(report_encoding_failure)?;
-        }
-        Ok(())
-    }
-
-    fn measure_bytes(&self) -> usize {
-        self.writer.bytes_written() + self.writer.in_progress_size()
-    }
+fn select_rows(batch: &RecordBatch, is_selected: &BooleanArray) -> Result<RecordBatch> {
+    filter_record_batch(batch, is_selected).map_err(report_encoding_failure)
 }
 
-impl WrittenFile {
-    fn describe(&self, watermark: Option<i64>) -> DataFile {
-        DataFile { path: self.path.clone(), bytes: self.bytes, rows: self.rows, is_open: self.greatest == watermark }
+fn check_unique(sorted_keys: &[u128]) -> Result<()> {
+    if sorted_keys.windows(2).any(|pair| pair[0] == pair[1]) {
+        return Err(MeshError::new(ErrorCode::DuplicateKey, "two rows of the view have the same UNIQUE KEY"));
     }
-}
-
-/// Reads the growing column as integers. Fails with GL3011 for NULL, because no increment would ever select that row.
-fn read_growing(batch: &RecordBatch, position: usize) -> Result<Int64Array> {
-    // The cast turns a value that is too large into NULL.
-    match batch.columns().get(position).and_then(|column| cast(column, &DataType::Int64).ok()) {
-        Some(values) if values.null_count() == 0 => Ok(values.as_primitive::<Int64Type>().clone()),
-        _ => {
-            let message = "the column of INCREMENTAL BY is NULL or too large in a row";
-            Err(MeshError::new(ErrorCode::ValueOutOfRange, message))
-        }
-    }
-}
-
-fn report_damage(path: &str) -> MeshError {
-    MeshError::source_refused(format!("`{path}` is damaged; repair it with REFRESH MATERIALIZED VIEW .. FULL"))
+    Ok(())
 }

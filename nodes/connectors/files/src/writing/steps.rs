@@ -1,7 +1,7 @@
 //! Answers the write requests for the table of a materialized view. Each request starts from the latest version in the
 //! table's log, so an edge keeps nothing between two requests.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use greylag_ports::edge::refuse_writing;
 use greylag_protocol::{
@@ -15,10 +15,12 @@ use greylag_protocol::{
 use super::{
     clean::{clean_table, delete_staged, erase_table},
     columns::choose_columns,
+    compact::compact_if_due,
     errors::report_conflict,
     folder::TableFolder,
     log::{TableLog, TableVersion},
     manifest::Manifest,
+    names::find_run,
     stage::stage_rows,
 };
 use crate::{Context, store::join_path};
@@ -28,8 +30,8 @@ pub(crate) async fn take_step(context: &Arc<Context>, request: WriteRequest, row
     let log = open_log(context, &request)?;
     let Some(latest) = log.read_latest().await? else { return take_step_without_table(&log, request.step).await };
     match request.step {
-        WriteStep::Open(_) => Ok(WriteReply::Version(latest.version)),
-        WriteStep::Stage(staging) => stage_rows(&log, latest, staging, rows).await.map(WriteReply::Staged),
+        WriteStep::Open(_) => describe_latest(&log, latest).await.map(WriteReply::Version),
+        WriteStep::Stage(staging) => stage_rows(&log, latest, staging, rows).await,
         WriteStep::Commit(name) => commit_staged(&log, &latest, &name).await.map(WriteReply::Version),
         WriteStep::Discard(name) => {
             let is_committed = latest.files.iter().any(|file| file.path.starts_with(&name));
@@ -42,15 +44,19 @@ pub(crate) async fn take_step(context: &Arc<Context>, request: WriteRequest, row
             clean_table(&log, &latest, published).await?;
             Ok(WriteReply::Done)
         }
+        WriteStep::Expire { published } => {
+            let next_expiry = clean_table(&log, &latest, published).await?;
+            Ok(WriteReply::Expired { next_in_ms: next_expiry.map(|time| time.as_millis() as u64) })
+        }
         WriteStep::Erase { last_run } => {
             // A later run belongs to a view that was created again under the same name.
             if latest.version.run <= last_run {
-                erase_table(&log.folder).await?;
+                erase_table(&log.folder, &latest).await?;
             }
             Ok(WriteReply::Done)
         }
         // `MemoryTable` applies changes of memories.
-        WriteStep::Change(_) | WriteStep::Reassign(_) => Ok(WriteReply::Done),
+        WriteStep::Change(_) | WriteStep::Reassign(_) | WriteStep::EraseMemories(_) => Ok(WriteReply::Done),
     }
 }
 
@@ -61,19 +67,21 @@ fn open_log(context: &Arc<Context>, request: &WriteRequest) -> Result<TableLog> 
         return Err(MeshError::source_refused("the name of a written table has only letters, digits and `_`"));
     }
     let folder = TableFolder { context: context.clone(), path: join_path(context.store.get_path(), table) };
-    Ok(TableLog { folder, application: format!("greylag/{writer}"), retention })
+    Ok(TableLog { folder, application: format!("greylag/{writer}"), retention, has_one_writer: true })
 }
 
 async fn take_step_without_table(log: &TableLog, step: WriteStep) -> Result<WriteReply> {
     match step {
         WriteStep::Open(WireSchema(columns)) => {
             let columns = choose_columns(&columns)?;
-            let created = log.create_table(&columns, String::new()).await?;
+            let created = log.create_table(&columns, &[], String::new()).await?;
             Ok(WriteReply::Version(created.version))
         }
         // The table has been erased since the run opened it.
         WriteStep::Stage(_) | WriteStep::Commit(_) => Err(report_conflict()),
+        WriteStep::Expire { .. } => Ok(WriteReply::Expired { next_in_ms: None }),
         WriteStep::Discard(_)
+        | WriteStep::EraseMemories(_)
         | WriteStep::Clean { .. }
         | WriteStep::Erase { .. }
         | WriteStep::Change(_)
@@ -87,6 +95,18 @@ async fn commit_staged(log: &TableLog, latest: &TableVersion, name: &str) -> Res
     if manifest.base != latest.version.name {
         return Err(report_conflict());
     }
-    let committed = log.commit(manifest.number, manifest.actions).await?;
-    Ok(committed.version)
+    let committed = log.create_commit(manifest.number, manifest.actions).await?;
+    let compacted = compact_if_due(log, committed).await;
+    Ok(StoredVersion { watermark: manifest.watermark, only_grew: manifest.only_grew, ..compacted.version })
+}
+
+/// A version that has lost a file has no fingerprint, so that the refresh replaces all its rows.
+async fn describe_latest(log: &TableLog, latest: TableVersion) -> Result<StoredVersion> {
+    let listed = log.folder.list_files().await?;
+    let sizes: BTreeMap<&str, u64> = listed.iter().map(|file| (file.location.as_ref(), file.size)).collect();
+    let mut own_files = latest.files.iter().filter(|file| find_run(&file.path).is_some());
+    if own_files.all(|file| sizes.get(file.path.as_str()) == Some(&file.bytes)) {
+        return Ok(latest.version);
+    }
+    Ok(StoredVersion { fingerprint: String::new(), ..latest.version })
 }

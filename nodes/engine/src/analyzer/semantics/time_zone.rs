@@ -53,7 +53,7 @@ pub(crate) fn is_instant(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Timestamp(_, Some(_)))
 }
 
-fn is_local(data_type: &DataType) -> bool {
+pub(crate) fn is_local(data_type: &DataType) -> bool {
     use DataType::{Date32, Date64, Time32, Time64, Timestamp};
     matches!(data_type, Date32 | Date64 | Time32(_) | Time64(_) | Timestamp(_, None))
 }

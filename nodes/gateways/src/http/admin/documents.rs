@@ -239,10 +239,23 @@ pub(in crate::http) enum ResourceDocument {
 pub(in crate::http) struct MaterializedDocument {
     /// A writable source.
     source: String,
-    /// Such as `5 minutes`. If absent: after the materialized views that it reads, and on request.
+    /// Such as `5 minutes`. Without it and `refresh_at`: after the materialized views that it reads, and on request.
     refresh_every: Option<String>,
     /// A growing column. A refresh replaces only the rows from its greatest value on.
     incremental_by: Option<String>,
+    /// Times of day such as `06:00`, in the view's time zone.
+    #[serde(default)]
+    refresh_at: Vec<String>,
+    /// The zone in which the query is computed, such as `Asia/Tokyo`. By default it is UTC.
+    time_zone: Option<String>,
+    /// How far below the greatest value an increment begins: a time such as `1 hour`, or a number.
+    look_back: Option<String>,
+    /// The columns by which a row of an increment replaces a stored one.
+    #[serde(default)]
+    unique_key: Vec<String>,
+    /// The partition columns of the stored table.
+    #[serde(default)]
+    partition_by: Vec<String>,
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -19,10 +19,9 @@ use tokio::{sync::OnceCell, task::coop::consume_budget};
 use url::Url;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::bounds::read_bounds;
 use crate::{
     Context,
-    delta_log::Log,
+    delta_log::{Log, bounds::read_bounds},
     fault::external,
     lakes::{
         load_once::load_once,

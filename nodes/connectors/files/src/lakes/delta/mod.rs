@@ -4,7 +4,6 @@
 //! A version is named by the table's id and its number. A folder that was restored from a backup gives those to other
 //! content, so a known version is used again only while its commit file is unchanged.
 
-mod bounds;
 mod files;
 mod mapping;
 

@@ -19,10 +19,7 @@ use super::{
     schema::convert_primitive,
     values::{count_ticks_of_day, decode_integer, decode_number, decode_value, make_number},
 };
-use crate::{
-    lakes::follow_prefix,
-    parquet_files::{ColumnBounds, FileFilter},
-};
+use crate::parquet_files::{ColumnBounds, FileFilter, follow_prefix};
 
 /// The most values of a condition for which buckets are computed.
 const BUCKETED_VALUES_MAX: usize = 10_000;

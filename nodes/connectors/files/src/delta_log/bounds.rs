@@ -15,14 +15,14 @@ use arrow::{
     datatypes::{DataType, Decimal128Type, TimeUnit, TimestampMicrosecondType},
 };
 
-use crate::{lakes::follow_prefix, parquet_files::ColumnBounds};
+use crate::parquet_files::{ColumnBounds, follow_prefix};
 
 /// A double keeps a decimal to within this fraction of its value, with a digit to spare.
 const DOUBLE_PRECISION: i128 = 10_i128.pow(14);
 const MINUTE_MICROS: i64 = 60_000_000;
 
 /// `statistics` has a row for each file, and `column` is the physical name of a column of a primitive type.
-pub(super) fn read_bounds(statistics: &StructArray, column: &str) -> ColumnBounds {
+pub(crate) fn read_bounds(statistics: &StructArray, column: &str) -> ColumnBounds {
     let read = |kind: &str| read_field(read_field(statistics, kind)?.as_struct_opt()?, column);
     ColumnBounds {
         least: read("minValues").and_then(|values| widen(values, -1)),

@@ -1,0 +1,91 @@
+//! Has the replaced files of written tables deleted when their retention ends, whether or not another write follows.
+//!
+//! One coordinator does this for the whole mesh. It keeps nothing: its successor visits each table once, and the edge
+//! tells when to come back.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use greylag_protocol::{
+    name::TableName,
+    state::{ControlState, Role},
+};
+use tokio::time::{Instant, sleep};
+
+use super::table::StoredTable;
+use crate::NodeCtx;
+
+/// How often the loop looks for tables that are due.
+const TICK: Duration = Duration::from_secs(1);
+/// The longest time between two visits of a table. The files of abandoned writes are found in this way.
+const PAUSE_MAX: Duration = Duration::from_secs(6 * 60 * 60);
+/// The longest wait after a visit has failed.
+const RETRY_MAX: Duration = Duration::from_secs(60);
+/// A table is visited at most so often within its retention, however many versions it gets.
+const VISITS_MAX: u32 = 10;
+
+/// A table whose files expire.
+struct Expiring {
+    table: TableName,
+    /// The oldest version that has to stay, whatever its age. It is `u64::MAX` if only the latest one has to.
+    published: u64,
+    retention: Duration,
+}
+
+/// The next visit of a table.
+struct Visit {
+    published: u64,
+    due: Instant,
+}
+
+/// Runs until the mesh has closed.
+pub async fn expire_files(ctx: Arc<NodeCtx>) {
+    let mut states = ctx.mesh.watch();
+    let mut visits: BTreeMap<TableName, Visit> = BTreeMap::new();
+    loop {
+        let state = states.borrow_and_update().clone();
+        let is_in_charge = state.live_holders(&Role::Coordinator).first() == Some(&ctx.node);
+        let tables = if is_in_charge { list_expiring(&state) } else { Vec::new() };
+        visits.retain(|table, _| tables.iter().any(|expiring| expiring.table == *table));
+        if tables.is_empty() && states.changed().await.is_err() {
+            return;
+        }
+        for expiring in &tables {
+            let now = Instant::now();
+            let retention = expiring.retention.min(PAUSE_MAX);
+            let first = Visit { published: expiring.published, due: now + retention.min(RETRY_MAX) };
+            let visit = visits.entry(expiring.table.clone()).or_insert(first);
+            if visit.published != expiring.published {
+                *visit = Visit { published: expiring.published, due: visit.due.min(now + retention) };
+            }
+            if visit.due <= now {
+                let pause = visit_table(&ctx, expiring).await;
+                visit.due = Instant::now() + pause;
+            }
+        }
+        sleep(TICK).await;
+    }
+}
+
+/// Returns the time until the next visit.
+async fn visit_table(ctx: &NodeCtx, expiring: &Expiring) -> Duration {
+    let Expiring { table, published, retention } = expiring;
+    match (StoredTable { ctx, name: table }).expire(*published).await {
+        Ok(next) => next.map_or(PAUSE_MAX, |next| next.max(*retention / VISITS_MAX).min(PAUSE_MAX)),
+        Err(error) => {
+            tracing::debug!(%table, %error, "expired files could not be deleted");
+            RETRY_MAX.min(*retention)
+        }
+    }
+}
+
+/// The edges of the table of memories clean that themselves.
+fn list_expiring(state: &ControlState) -> Vec<Expiring> {
+    let of_views = state.schedules.iter().filter_map(|(subject, schedule)| {
+        let table = state.find_materialized(subject)?.name_storage()?;
+        let source = state.sources.values().find(|source| source.spec.name.as_str() == table.source)?;
+        let retention = source.spec.find_retention().filter(|_| source.spec.is_writable())?;
+        let published = schedule.published.as_ref().map_or(u64::MAX, |published| published.stored.number);
+        Some(Expiring { table, published, retention })
+    });
+    of_views.collect()
+}

@@ -1,0 +1,86 @@
+//! A Parquet file of a written table, and the actions that add it to the log and remove it.
+
+use std::collections::BTreeMap;
+
+use arrow::{
+    array::{ArrayRef, StringArray},
+    compute::{CastOptions, cast_with_options},
+    datatypes::Field,
+};
+use delta_kernel::scan::state::ScanFile;
+use greylag_protocol::{MeshError, Result};
+use object_store::path::Path;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// The text of each partition column's value, by the column's name.
+pub(super) type PartitionValues = BTreeMap<String, Option<String>>;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct DataFile {
+    /// The path within the table's folder, encoded as in the log.
+    pub path: String,
+    pub bytes: u64,
+    /// It is 0 if the log does not say.
+    pub rows: u64,
+    #[serde(default)]
+    pub partition: PartitionValues,
+    /// The JSON of its statistics. Only a file that has just been written has it.
+    #[serde(default)]
+    pub statistics: Option<String>,
+}
+
+impl DataFile {
+    pub(super) fn describe(listed: ScanFile, partition_columns: &[String]) -> Self {
+        // Delta reads an empty text as NULL.
+        let read_value = |name: &String| listed.partition_values.get(name).filter(|text| !text.is_empty()).cloned();
+        Self {
+            partition: partition_columns.iter().map(|name| (name.clone(), read_value(name))).collect(),
+            bytes: listed.size.unsigned_abs(),
+            rows: listed.stats.map_or(0, |stats| stats.num_records),
+            path: listed.path,
+            statistics: None,
+        }
+    }
+
+    /// Returns the value of a partition column as an array of this length, or `None` for any other column.
+    pub(super) fn read_partition_value(&self, column: &Field, length: usize) -> Result<Option<ArrayRef>> {
+        let Some(text) = self.partition.get(column.name()) else { return Ok(None) };
+        let texts: StringArray = std::iter::repeat_n(text.as_deref(), length).collect();
+        let exact = CastOptions { safe: false, ..CastOptions::default() };
+        let refuse = |_| MeshError::source_refused(format!("`{}` has an invalid partition value", self.path));
+        cast_with_options(&texts, column.data_type(), &exact).map(Some).map_err(refuse)
+    }
+
+    pub(super) fn write_addition(&self, now_unix_ms: u64, changes_data: bool) -> Value {
+        let counted = (self.rows > 0).then(|| json!({"numRecords": self.rows}).to_string());
+        let mut add = json!({
+            "path": self.path,
+            "size": self.bytes,
+            "partitionValues": self.partition,
+            "modificationTime": now_unix_ms,
+            "dataChange": changes_data,
+        });
+        if let Some(statistics) = self.statistics.clone().or(counted) {
+            add["stats"] = statistics.into();
+        }
+        json!({"add": add})
+    }
+
+    pub(super) fn write_removal(&self, now_unix_ms: u64, changes_data: bool) -> Value {
+        json!({"remove": {
+            "path": self.path,
+            "deletionTimestamp": now_unix_ms,
+            "dataChange": changes_data,
+            "extendedFileMetadata": true,
+            "partitionValues": self.partition,
+            "size": self.bytes,
+        }})
+    }
+}
+
+/// Decodes a path of the log. It is `None` for a path that leads out of the table's folder.
+pub(super) fn decode_path(logged: &str) -> Option<Path> {
+    let is_absolute = logged.starts_with('/') || url::Url::parse(logged).is_ok();
+    if is_absolute { None } else { Path::from_url_path(logged).ok() }
+}
