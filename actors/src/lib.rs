@@ -51,6 +51,7 @@ pub mod task;
 pub mod trace;
 pub mod vitals;
 pub mod worker;
+mod writes;
 
 pub use context::NodeCtx;
 pub use greylag_ports::stop;

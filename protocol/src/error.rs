@@ -66,7 +66,7 @@ codes! {
     UnknownColumn 1003 "42703" Permanent "unknown column" "check the spelling; names fold to lower case unless quoted";
     InvalidStatement 1004 "42804" Permanent "the statement cannot be planned" "check types and functions";
     Unsupported 1005 "0A000" Permanent "the statement uses an unsupported feature" "rewrite it without the named construct";
-    ReadOnly 1006 "25006" Permanent "sources are opened read-only" "only queries can be run";
+    ReadOnly 1006 "25006" Permanent "the source, the table or the session is read-only" "only the tables that statements have created in a writable source can be changed; see docs/writing.md";
     Parameters 1007 "07001" Permanent "parameters do not match the statement" "bind one value for each placeholder";
     Execution 1008 "22000" Permanent "a value could not be computed" "check casts, divisions and ranges in the statement";
     AmbiguousTable 1009 "42P09" Permanent "a table name exists in several sources" "use the full name source.schema.table";
@@ -113,6 +113,8 @@ codes! {
     DuplicateKey 3019 "23505" Permanent "the rows of a materialized view repeat its unique key" "add columns to UNIQUE KEY, or make the query return each key once";
     NullValue 3020 "23502" Permanent "a column that is declared NOT NULL would get NULL" "give the column a value or a default";
     TextTooLong 3021 "22001" Permanent "a text is longer than its column allows" "shorten it, or declare the column as `text`";
+    CommitUnknown 3022 "08007" Permanent "a commit has begun and could not be finished in time" "do not repeat the change; the mesh finishes or undoes it as soon as it can, and the table shows which";
+    RepeatedChange 3023 "21000" Permanent "a statement would change one row more than once" "make the source of the MERGE return each key once";
     // 4xxx: the mesh.
     NotAMember 4001 "28000" Permanent "the node is not a current member" "it was removed, or belongs to another mesh; to join again, start it with a new token from `greylag token create`";
     ForeignCertificate 4002 "28000" Permanent "the certificate was not issued by this mesh's CA" "check that the node's data directory belongs to this mesh";

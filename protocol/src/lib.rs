@@ -57,6 +57,7 @@ pub mod transaction;
 pub mod vault;
 pub mod versions;
 pub mod wire;
+pub mod workspace;
 
 pub use backoff::Backoff;
 pub use deprecated::prefix;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     connection::WeakConnection, dialect::StatementDialect, ids::QueryId, name::TableName, resume::ResumePoint,
-    text::zone::Zone, trace::TraceParent, transaction::WeakTransaction,
+    text::zone::Zone, trace::TraceParent, transaction::WeakTransaction, workspace::Workspace,
 };
 
 /// Settings that a client may choose for its statements (`SET greylag.*`).
@@ -67,6 +67,12 @@ pub struct SessionOptions {
     /// Only this process can set them.
     #[serde(skip)]
     pub own_versions: BTreeMap<TableName, String>,
+    /// A gateway that keeps transactions opens one. It never leaves the process.
+    #[serde(skip)]
+    pub workspace: Workspace,
+    /// A write is committed once for all calls with this id. The gateway sets it if its client may repeat a call.
+    #[serde(skip)]
+    pub write_id: Option<uuid::Uuid>,
 }
 
 impl SessionOptions {
@@ -109,6 +115,8 @@ impl Default for SessionOptions {
             trace: None,
             written_by: None,
             own_versions: BTreeMap::new(),
+            workspace: Workspace::default(),
+            write_id: None,
             resume: ResumePoint::default(),
             described: None,
             transaction: WeakTransaction::default(),

@@ -451,6 +451,16 @@ pub trait StatementService: Send + Sync + 'static {
     async fn describe(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<StatementInfo>;
     /// Runs a statement, with `parameters` as above.
     async fn execute(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<RunningStatement>;
+    /// Returns whether the mesh has a source to which statements can write.
+    fn accepts_writes(&self) -> bool {
+        false
+    }
+    /// Commits what the session's workspace holds. After any error but GL3022, nothing of it is committed.
+    async fn commit_writes(&self, _session: &Session) -> Result<()> {
+        Ok(())
+    }
+    /// Has the files deleted that a workspace no longer needs after the end of a transaction.
+    fn release_writes(&self, _workspace: &crate::workspace::Workspace) {}
     /// Tells the session's principal what would happen to a statement, and which policies decide that.
     async fn preview(&self, _session: &Session, _sql: &str, _parameters: Option<RecordBatch>) -> Result<Preview> {
         Err(MeshError::unsupported("this service has no previews"))

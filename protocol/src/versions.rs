@@ -125,6 +125,34 @@ impl FileStatus {
 /// `NativeColumn::type_name` of texts that look like dates or numbers, but can be read in two ways. The column's
 /// comment says which option settles it.
 pub const AMBIGUOUS_TEXT: &str = "ambiguous text";
+/// A version of a table that statements write. Its text, `folder#run#name`, is the version in a [`Pin`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WrittenVersion {
+    pub folder: String,
+    /// The last run whose commit counts.
+    pub run: u64,
+    /// The name of a committed or staged version. If it is empty, the latest version without a later run is meant.
+    pub name: String,
+}
+
+impl WrittenVersion {
+    pub fn new(folder: &str, run: u64, name: &str) -> Self {
+        Self { folder: folder.to_owned(), run, name: name.to_owned() }
+    }
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let (folder, rest) = text.split_once('#')?;
+        let (run, name) = rest.split_once('#')?;
+        Some(Self::new(folder, run.parse().ok()?, name))
+    }
+}
+
+impl std::fmt::Display for WrittenVersion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}#{}#{}", self.folder, self.run, self.name)
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -43,6 +43,8 @@ def declare_marts(mesh: Mesh, folder: Path, options: str = "") -> Iterator[Path]
 
 
 def drop_all(mesh: Mesh) -> None:
+    for kind, *name in mesh.rows("SELECT kind, source, schema, name FROM system.written_tables"):
+        mesh.rows('DROP {} IF EXISTS "{}"."{}"."{}" CASCADE'.format(kind, *name))
     for name in mesh.column("SELECT name FROM system.materialized_views"):
         mesh.rows(f"DROP MATERIALIZED VIEW IF EXISTS {name} CASCADE")
     for name in mesh.column("SELECT DISTINCT name FROM system.contracts"):

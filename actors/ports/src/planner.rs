@@ -49,6 +49,7 @@ pub struct Catalog {
     pub views: NestedViews,
 }
 
+/// The keys are those that [`name_nested_view`] returns.
 pub type NestedViews = BTreeMap<String, Arc<NestedView>>;
 
 /// A view that is decided on like a table, because it is shared, or policies name it or hide a column that it may need.
@@ -73,7 +74,20 @@ impl NestedView {
     }
 }
 
+/// Returns the short name of a view of the mesh, and the full name of a view in a writable source.
+pub fn name_nested_view(name: &TableName) -> String {
+    if name.is_view() { name.table.clone() } else { name.to_string() }
+}
+
 impl Catalog {
+    /// Returns the view of this name, if the statement itself reads it as a table.
+    pub fn find_view(&self, name: &TableName) -> Option<&Arc<NestedView>> {
+        if self.views.is_empty() {
+            return None;
+        }
+        self.views.get(&name_nested_view(name)).filter(|view| view.described.table == *name)
+    }
+
     /// Lists its views, each followed by those within it.
     pub fn list_nested_views(&self) -> Vec<&NestedView> {
         self.views

@@ -129,6 +129,11 @@ pub async fn run(service: &Statements, session: &Session, command: AdminCommand)
             }
         }
     };
+    reply(result)
+}
+
+/// Returns a result of one row, which says what a statement has done.
+pub fn reply(result: String) -> Result<RunningStatement> {
     let result: ArrayRef = Arc::new(StringArray::from(vec![result]));
     let row = RecordBatch::try_new(schema(), vec![result]).map_err(|e| MeshError::internal(e.to_string()))?;
     let batches = Box::pin(stream::iter([Ok(row)]));

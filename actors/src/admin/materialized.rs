@@ -8,7 +8,7 @@ use greylag_protocol::{
     ids::RESERVED_NAMES,
     level::Level,
     messages::control::TableName,
-    state::{Command, ControlState, Extent, ResourceId, RunCommand, Schedule, View, qualify_view},
+    state::{Command, ControlState, Extent, MAIN_SCHEMA, ResourceId, RunCommand, Schedule, View, qualify_view},
     statement::Session,
 };
 use tokio::time::{sleep, timeout};
@@ -49,6 +49,10 @@ pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()>
     }
     if how.every_ms.is_some_and(|ms| ms < INTERVAL_MS_MIN) {
         return refuse("it can be refreshed at most every second");
+    }
+    let storage = TableName { source: how.source.clone(), schema: MAIN_SCHEMA.to_owned(), table: view.name.clone() };
+    if state.written.has_relation(&storage) {
+        return refuse(&format!("a statement has created `{storage}`, whose name its rows would need"));
     }
     if view.name.starts_with('_') {
         return refuse("a folder whose name begins with `_` is hidden; choose another name");

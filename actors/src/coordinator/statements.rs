@@ -3,11 +3,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use arrow::array::RecordBatch;
+use arrow::{
+    array::RecordBatch,
+    datatypes::{Schema, SchemaRef},
+};
+use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     level::Level,
     messages::control::{ControlReply, ControlRequest},
+    schema::LOGICAL_TYPE_MARK,
     state::Role,
     statement::{RunningStatement, Session, SessionOptions, StatementInfo},
 };
@@ -16,9 +21,16 @@ pub use super::TIMEOUT_MAX;
 use super::{
     Coordinator, HANDLE_WAIT_MAX, handle_within,
     jobs::access::AccessSlot,
-    query::{self, Query, StatementRequest, lost, pipeline, planning::Prepared},
+    query::{
+        self, Query, StatementRequest, lost, pipeline,
+        planning::{self, Prepared},
+    },
 };
-use crate::NodeCtx;
+use crate::{
+    NodeCtx,
+    ports::planner::{Grant, References},
+    task::computed,
+};
 
 /// Longest statement text, bytes.
 pub const SQL_BYTES_MAX: usize = 1 << 20;
@@ -116,6 +128,27 @@ impl Statements {
             }
             Err(ending) => Err(query.finish(ending).unwrap_or_else(|| lost(&self.ctx))),
         }
+    }
+
+    /// Returns the columns of a statement's result with their logical types in their metadata.
+    pub(crate) async fn mark_columns(
+        &self,
+        session: &Session,
+        references: &References,
+        grant: &Grant,
+        columns: &Schema,
+    ) -> Result<SchemaRef> {
+        let request = planning::request(&self.coordinator().await?, session, references, grant);
+        let engine = self.ctx.engine.clone();
+        let listing = async move { engine.list_logical_types(&request) };
+        let logical_types = computed(&self.ctx.computing, Cores::One, "planning", (), listing).await?;
+        let mut fields = columns.fields().to_vec();
+        for (position, logical_type) in logical_types {
+            if let Some(field) = fields.get_mut(position) {
+                Arc::make_mut(field).metadata_mut().insert(LOGICAL_TYPE_MARK.to_owned(), logical_type);
+            }
+        }
+        Ok(Arc::new(Schema::new(fields)))
     }
 
     /// Starts a statement and waits for its plan. Dropping the future, or the rows, ends the statement.

@@ -100,6 +100,9 @@ impl Review {
         if policy.is_about_management() {
             self.state.require_level(Level::RESULTS, format_args!("policy `{id}`: `Managed`"))?;
         }
+        if policy.is_about_writing() {
+            self.state.require_level(Level::WRITES, format_args!("policy `{id}`: an action that writes"))?;
+        }
         if policy.is_about_impersonation() {
             self.state.require_level(Level::GOVERNANCE, format_args!("policy `{id}`: `impersonate`"))?;
         }

@@ -19,7 +19,7 @@ use greylag_protocol::{
     owner::Owner,
     principal::Principal,
     source_role::TableRole,
-    state::{ControlState, Role, View},
+    state::{Changes, ControlState, Role, View},
     statement::Session,
     wire,
 };
@@ -76,6 +76,8 @@ pub struct AuthorizationRequest {
     pub shared: Vec<AuthorizationRequest>,
     /// For such a request, the name and version of the view.
     pub within: Option<(String, u64)>,
+    /// What the principal's session has written and not committed.
+    pub changes: Arc<Changes>,
 }
 
 impl AuthorizationRequest {
@@ -91,6 +93,7 @@ impl AuthorizationRequest {
             claims: session.claims.clone(),
             shared: Vec::new(),
             within: None,
+            changes: session.options.workspace.get_changes(),
         }
     }
 
@@ -281,14 +284,18 @@ async fn decide_tables(
         let is_own_run = is_run && state.shows_unpublished(&view.name, &requesting.principal);
         !is_own_run && requesting.within.as_ref().is_none_or(|(name, _)| *name != view.name)
     };
+    let written = state.written.view_with(&requesting.changes);
     let tables = substitute_inputs(&state, &requesting.tables, is_governed);
     let mut answers = gather_answers(ctx, &AuthorizationRequest { tables, ..requesting.clone() }, rehearsal).await?;
     for (_, decision) in &mut answers {
         add_owner_filter(&state, &requesting.principal, decision)?;
         names().for_each(|table| copy_view_obligation(&state, table, &mut decision.obligations));
-        if let Some(reason) =
-            names().find_map(|table| find_refusal(&state, &requesting.principal, table, &decision.obligations))
-        {
+        let refuse = |table: &TableName| match written.find_relation(table) {
+            Some(relation) if relation.admits(&requesting.principal) => None,
+            Some(_) => Some(format!("the owner of `{table}` has not shared it")),
+            None => find_refusal(&state, &requesting.principal, table, &decision.obligations),
+        };
+        if let Some(reason) = names().find_map(refuse) {
             decision.verdict = Verdict::Deny { reason };
         }
     }
@@ -298,9 +305,12 @@ async fn decide_tables(
     {
         decision.verdict = Verdict::Deny { reason };
     }
-    let versions =
-        names().filter_map(|table| Some((table.clone(), state.find_publication(table)?.stored.name.clone())));
-    let versions = versions.collect();
+    // All versions come from one state, so a statement sees all of a transaction or none of it.
+    let find_version = |table: &TableName| match written.find_relation(table) {
+        Some(relation) => Some(written.find_version(relation.storage.as_ref()?).to_string()),
+        None => Some(state.find_publication(table)?.stored.name.clone()),
+    };
+    let versions = names().filter_map(|table| Some((table.clone(), find_version(table)?))).collect();
     Ok(match conclude(ctx, &state, answers, rehearsal).await? {
         Decided::Permitted(grant) => Decided::Permitted(grant.with_versions(names().cloned().collect(), versions)),
         denied => denied,
@@ -431,9 +441,14 @@ pub async fn visibility_of(
         }
     }
     let state = ctx.mesh.state();
+    let changes = session.options.workspace.get_changes();
     narrow_visibilities(ctx, &state, &session.principal, tables, &mut all).await;
     for (RequestedTable { table, columns }, visibility) in tables.iter().zip(&mut all) {
-        if state.is_memory_table(table) {
+        if let Some(relation) = state.written.view_with(&changes).find_relation(table) {
+            if !relation.admits(&session.principal) {
+                *visibility = Visibility::default();
+            }
+        } else if state.is_memory_table(table) {
             (visibility.whole, visibility.plain) = (false, false);
         } else if state.find_publication(table).is_some()
             || (state.is_writable(&table.source) && !state.shows_unpublished(&table.source, &session.principal))
@@ -571,6 +586,7 @@ mod tests {
         AuthorizationRequest {
             shared: Vec::new(),
             within: None,
+            changes: Default::default(),
             query: QueryId(uuid::Uuid::from_u128(7)),
             principal: Principal {
                 id: "ada".into(),

@@ -56,7 +56,10 @@ pub(super) async fn define_rows<'a>(
     findings.reads = statements.list_unmasked_reads(&prepared).await?;
     let mut inputs = list_inputs(state, &findings)?;
     note_used_views(state, view, &mut inputs);
-    let columns = statements.mark_columns(&prepared.references, &prepared.grant, &prepared.plan.schema()).await?;
+    let columns = statements
+        .service
+        .mark_columns(&statements.session, &prepared.references, &prepared.grant, &prepared.plan.schema())
+        .await?;
 
     let fingerprints: Vec<&String> = upstream.iter().map(|read| &read.publication.stored.fingerprint).collect();
     let fingerprint = take_fingerprint(&describe_query(&prepared, how), &columns, &inputs, &fingerprints);

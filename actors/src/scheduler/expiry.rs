@@ -3,9 +3,14 @@
 //! One coordinator does this for the whole mesh. It keeps nothing: its successor visits each table once, and the edge
 //! tells when to come back.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use greylag_protocol::{
+    messages::{table_step::TableStep, write::WriteStep},
     name::TableName,
     state::{ControlState, Role},
 };
@@ -29,6 +34,8 @@ struct Expiring {
     /// The oldest version that has to stay, whatever its age. It is `u64::MAX` if only the latest one has to.
     published: u64,
     retention: Duration,
+    /// Whether statements write it. It is then named by its folder, and `published` is the run of that version.
+    is_written: bool,
 }
 
 /// The next visit of a table.
@@ -45,7 +52,8 @@ pub async fn expire_files(ctx: Arc<NodeCtx>) {
         let state = states.borrow_and_update().clone();
         let is_in_charge = state.live_holders(&Role::Coordinator).first() == Some(&ctx.node);
         let tables = if is_in_charge { list_expiring(&state) } else { Vec::new() };
-        visits.retain(|table, _| tables.iter().any(|expiring| expiring.table == *table));
+        let names: BTreeSet<&TableName> = tables.iter().map(|expiring| &expiring.table).collect();
+        visits.retain(|table, _| names.contains(table));
         if tables.is_empty() && states.changed().await.is_err() {
             return;
         }
@@ -68,8 +76,12 @@ pub async fn expire_files(ctx: Arc<NodeCtx>) {
 
 /// Returns the time until the next visit.
 async fn visit_table(ctx: &NodeCtx, expiring: &Expiring) -> Duration {
-    let Expiring { table, published, retention } = expiring;
-    match (StoredTable { ctx, name: table }).expire(*published).await {
+    let Expiring { table, published, retention, is_written } = expiring;
+    let step = match is_written {
+        true => WriteStep::Table(TableStep::Expire { run: *published }),
+        false => WriteStep::Expire { published: *published },
+    };
+    match (StoredTable { ctx, name: table }).expire(step).await {
         Ok(next) => next.map_or(PAUSE_MAX, |next| next.max(*retention / VISITS_MAX).min(PAUSE_MAX)),
         Err(error) => {
             tracing::debug!(%table, %error, "expired files could not be deleted");
@@ -80,12 +92,22 @@ async fn visit_table(ctx: &NodeCtx, expiring: &Expiring) -> Duration {
 
 /// The edges of the table of memories clean that themselves.
 fn list_expiring(state: &ControlState) -> Vec<Expiring> {
-    let of_views = state.schedules.iter().filter_map(|(subject, schedule)| {
-        let table = state.find_materialized(subject)?.name_storage()?;
+    let describe = |table: TableName, published: u64, is_written: bool| {
         let source = state.sources.values().find(|source| source.spec.name.as_str() == table.source)?;
         let retention = source.spec.find_retention().filter(|_| source.spec.is_writable())?;
+        Some(Expiring { table, published, retention, is_written })
+    };
+    let of_views = state.schedules.iter().filter_map(|(subject, schedule)| {
         let published = schedule.published.as_ref().map_or(u64::MAX, |published| published.stored.number);
-        Some(Expiring { table, published, retention })
+        describe(state.find_materialized(subject)?.name_storage()?, published, false)
     });
-    of_views.collect()
+    let in_use = state.written.folders.iter().filter(|(_, folder)| folder.expires_unix_ms.is_none());
+    let of_statements = in_use.filter_map(|(name, folder)| {
+        describe(
+            TableName { source: folder.source.clone(), schema: String::new(), table: name.clone() },
+            folder.run,
+            true,
+        )
+    });
+    of_views.chain(of_statements).collect()
 }

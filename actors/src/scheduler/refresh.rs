@@ -187,7 +187,7 @@ async fn check_ran_as_defined(
         grant = findings.grant.clone().ok_or_else(report_conflict)?;
     }
     definition.inputs.iter().try_for_each(|input| check_unrestricted(input, &grant))?;
-    let marked = statements.mark_columns(&references, &grant, columns).await?;
+    let marked = statements.service.mark_columns(&statements.session, &references, &grant, columns).await?;
     let has_defined_inputs = inputs.iter().all(|input| is_covered(input, &definition.inputs));
     let has_defined_types = list_logical_types(&marked) == list_logical_types(&definition.columns);
     if has_defined_inputs && has_defined_types { Ok(()) } else { Err(report_conflict()) }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use arrow::{
     array::AsArray,
     compute::cast,
-    datatypes::{DataType, Int64Type, Schema, SchemaRef},
+    datatypes::{DataType, Int64Type},
 };
 use futures::TryStreamExt;
 use greylag_cluster::environment::Cores;
@@ -14,7 +14,6 @@ use greylag_protocol::{
     name::TableName,
     principal::Principal,
     repair::RepairMode,
-    schema::LOGICAL_TYPE_MARK,
     statement::{Delivery, RunningStatement, Session, SessionOptions},
 };
 
@@ -30,7 +29,7 @@ use crate::{
         statements::Statements,
     },
     policy::port::CurrentSchemas,
-    ports::planner::{ColumnsRead, Grant, Growth, References},
+    ports::planner::{ColumnsRead, Growth},
     task::computed,
 };
 
@@ -112,26 +111,6 @@ impl JobStatements {
         let engine = self.ctx().engine.clone();
         let tracing = async move { engine.trace_growth(&request, column) };
         computed(&self.ctx().computing, Cores::One, "planning", (), tracing).await
-    }
-
-    /// Returns the columns of a statement's result with their logical types in their metadata.
-    pub(super) async fn mark_columns(
-        &self,
-        references: &References,
-        grant: &Grant,
-        columns: &Schema,
-    ) -> Result<SchemaRef> {
-        let request = planning::request(&self.service.coordinator().await?, &self.session, references, grant);
-        let engine = self.ctx().engine.clone();
-        let listing = async move { engine.list_logical_types(&request) };
-        let logical_types = computed(&self.ctx().computing, Cores::One, "planning", (), listing).await?;
-        let mut fields = columns.fields().to_vec();
-        for (position, logical_type) in logical_types {
-            if let Some(field) = fields.get_mut(position) {
-                Arc::make_mut(field).metadata_mut().insert(LOGICAL_TYPE_MARK.to_owned(), logical_type);
-            }
-        }
-        Ok(Arc::new(Schema::new(fields)))
     }
 
     /// Starts a statement. The findings of the returned query say which tables and columns it reads.

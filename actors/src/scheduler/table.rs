@@ -68,9 +68,9 @@ impl StoredTable<'_> {
         self.delete_files(WriteStep::Clean { published }).await;
     }
 
-    /// Does what [`Self::clean`] does, and returns after what time more files can be deleted, if any wait for that.
-    pub(super) async fn expire(&self, published: u64) -> Result<Option<Duration>> {
-        match self.send(WriteStep::Expire { published }, stream::empty().boxed(), STEP_MAX).await? {
+    /// Takes a step that deletes expired files, and returns after what time more files can be deleted, if any wait for that.
+    pub(super) async fn expire(&self, step: WriteStep) -> Result<Option<Duration>> {
+        match self.send(step, stream::empty().boxed(), STEP_MAX).await? {
             WriteReply::Expired { next_in_ms } => Ok(next_in_ms.map(Duration::from_millis)),
             _ => Err(MeshError::internal("an edge has not said when more files expire")),
         }

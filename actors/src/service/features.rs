@@ -18,6 +18,7 @@ use crate::{
     ports::planner::SystemTables,
     scheduler,
     system_tables::Tables,
+    writes,
 };
 
 /// Describes the coordinator's actor with all its neighbours, for the supervisor of roles. A node has at most one.
@@ -40,7 +41,8 @@ impl Features for Neighbours {
             tokio::select! {
                 biased;
                 () = scheduler::keep_schedules(ctx.clone()) => {}
-                () = scheduler::expire_files(ctx) => {}
+                () = scheduler::expire_files(ctx.clone()) => {}
+                () = writes::keep_tidy(ctx) => {}
             }
         })
     }

@@ -1,5 +1,5 @@
 //! A node as its gateways see it. Each call of [`StatementService`] goes to the coordinator or to the neighbour that
-//! owns it: administration, memories, previews or repair.
+//! owns it: administration, writes, memories, previews or repair.
 
 mod delivery;
 mod features;
@@ -22,6 +22,7 @@ use greylag_protocol::{
         AdminCall, AdminReply, AuditCopy, Changes, Progress, RunningStatement, Session, StatementInfo,
         StatementService, WatchOptions,
     },
+    workspace::Workspace,
 };
 
 pub use self::features::coordinator_spec;
@@ -31,21 +32,30 @@ use crate::{
     admin::{self, commands},
     coordinator::{statements::Statements, watch},
     memories,
+    writes::{self, Writer},
 };
 
 /// Returns the service for the gateways of this node. It outlives the coordinator's actor, and answers GL5005 while
 /// none runs.
 pub fn statements(ctx: &Arc<NodeCtx>) -> Arc<dyn StatementService> {
-    Arc::new(Service { statements: Statements::new(ctx.clone()), impersonator: Impersonator::default() })
+    Arc::new(Service {
+        statements: Statements::new(ctx.clone()),
+        impersonator: Impersonator::default(),
+        writer: Writer::default(),
+    })
 }
 
 struct Service {
     statements: Statements,
     impersonator: Impersonator,
+    writer: Writer,
 }
 
 impl Service {
     async fn start(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<RunningStatement> {
+        if writes::takes(&self.statements.ctx, sql).await {
+            return commands::reply(self.writer.run(&self.statements, session, sql, parameters).await?);
+        }
         match Command::parse(sql, Handler::Coordinator)? {
             Some(Command::Admin(command)) => commands::run(&self.statements, session, command).await,
             Some(Command::List(listing)) => {
@@ -71,6 +81,10 @@ impl Service {
 #[outline_futures]
 impl StatementService for Service {
     async fn describe(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<StatementInfo> {
+        if writes::takes(&self.statements.ctx, sql).await {
+            let parameters = self.writer.describe(&self.statements, session, sql, parameters).await?;
+            return Ok(StatementInfo { parameters, ..commands::described() });
+        }
         match Command::parse(sql, Handler::Coordinator)? {
             Some(Command::Admin(_)) => Ok(commands::described()),
             Some(Command::List(listing)) => {
@@ -85,6 +99,18 @@ impl StatementService for Service {
                 planned => planned,
             },
         }
+    }
+
+    fn accepts_writes(&self) -> bool {
+        writes::has_writable_source(&self.statements.ctx.mesh.state())
+    }
+
+    async fn commit_writes(&self, session: &Session) -> Result<()> {
+        writes::commit_transaction(&self.statements.ctx, session).await
+    }
+
+    fn release_writes(&self, workspace: &Workspace) {
+        writes::release_drafts(&self.statements.ctx, workspace);
     }
 
     async fn preview(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<Preview> {

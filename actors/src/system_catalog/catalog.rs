@@ -186,3 +186,27 @@ declare_table! {
         at: Option<UnixMs>,
     }
 }
+
+declare_table! {
+    /// Each row is a table or view that a [statement has created](writing.md), and that the reader may know of.
+    WRITTEN_TABLES = "written_tables";
+
+    struct WrittenTablesRow {
+        /// The name of its source.
+        source: String,
+        /// Its schema within that source.
+        schema: String,
+        /// The name of the table or view.
+        name: String,
+        /// What it is: `table`, `view` or `materialized view`.
+        kind: String,
+        /// The id of the principal that has created it.
+        owner: String,
+        /// Those with whom it is shared, separated by commas. It is NULL if there are none, and for all readers but its
+        /// owner and administrators.
+        readers: Option<String>,
+        /// The folder of its Delta table within the source's path. It is NULL for a view, and for all readers but its
+        /// owner and administrators.
+        folder: Option<String>,
+    }
+}

@@ -45,6 +45,7 @@ list_tables! {
     Views => catalog::VIEWS,
     MaterializedViews => scheduled::MATERIALIZED_VIEWS,
     Contracts => scheduled::CONTRACTS,
+    WrittenTables => catalog::WRITTEN_TABLES,
     Triggers => scheduled::TRIGGERS,
     Queries => statements::QUERIES,
     Subqueries => statements::SUBQUERIES,

@@ -140,6 +140,7 @@ impl AccessScan {
             tables,
             claims,
             shared: Vec::new(),
+            changes: Default::default(),
             within: None,
         };
         let decided = match decide(&self.coordinator.ctx, &request).await {

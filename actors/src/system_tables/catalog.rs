@@ -13,7 +13,7 @@ use greylag_protocol::{
 };
 
 use super::{
-    known::{Known, KnownTable, TableKind},
+    known::{Known, KnownTable},
     lists::join_unless_empty,
 };
 use crate::{
@@ -131,7 +131,7 @@ fn describe_columns(table: &KnownTable, tagging: &[Tagging], state: &ControlStat
 pub async fn list_views(ctx: &NodeCtx, known: &Known, reader: &Principal) -> Result<RecordBatch> {
     let state = ctx.mesh.state();
     let mut rows = Vec::new();
-    for table in known.tables.iter().filter(|table| table.kind() == TableKind::View) {
+    for table in known.tables.iter().filter(|table| table.name.is_view()) {
         let Some(view) = state.views.get(&table.name.table) else { continue };
         let measures: Vec<String> = view.value.measures.iter().map(|(name, sql)| format!("{name} = {sql}")).collect();
         let is_checked = reader.is_admin() && view.value.sharing.is_some();

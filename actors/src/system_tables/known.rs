@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use arrow::datatypes::SchemaRef;
@@ -12,9 +13,10 @@ use greylag_protocol::{
     messages::control::{MaskReason, RequestedTable, TableName, Visibility},
     principal::Principal,
     schema::{Dialect, LOGICAL_TYPE_MARK, NativeColumn, SourceSchema, TableSchema, WireSchema},
-    state::{ControlState, Description, View},
+    state::{ControlState, Description, Relation, View, WrittenView},
     statement::Session,
 };
+use tokio::time::timeout;
 
 use super::lists::join_items;
 use crate::{
@@ -23,6 +25,9 @@ use crate::{
     policy::port::visibility_of,
     system_catalog::{SystemTable, schema_of, system_table},
 };
+
+/// Longest wait for the latest commits.
+const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
 /// The tables that a principal may know of, and the sources whose tables could not be read.
 pub struct Known {
@@ -36,7 +41,12 @@ impl Known {
     /// Asks a policy actor which tables the session's principal may know of. The tables of sources come first, then the
     /// system tables, then the views.
     pub async fn list(coordinator: &Arc<Coordinator>, session: &Session) -> Result<Self> {
-        let catalog_view = coordinator.catalog.view();
+        let changes = session.options.workspace.get_changes();
+        if !coordinator.ctx.mesh.state().written.is_unused() {
+            // A client that has created a table through another node expects to find it. Without a leader it has not.
+            let _ = timeout(CATCH_UP_MAX, coordinator.ctx.mesh.catch_up()).await;
+        }
+        let catalog_view = coordinator.catalog.view_with(&changes);
         let mut requested = Vec::new();
         let mut origins = Vec::new();
         for (source, schema) in &catalog_view.catalog_with_types.sources {
@@ -68,6 +78,7 @@ impl Known {
         tables.extend(views);
         for table in &mut tables {
             table.add_descriptions(&state);
+            table.note_written(state.written.view_with(&changes));
         }
 
         let mut unavailable = catalog_view.catalog.unavailable.clone();
@@ -87,6 +98,10 @@ pub struct KnownTable {
     /// The declared descriptions of the table and of its columns, by their full names.
     descriptions: BTreeMap<String, Description>,
     origin: Origin,
+    /// It is set for a table or view that a statement has created.
+    pub written: Option<Relation>,
+    /// Whether its schema was created without the name of its source.
+    pub has_bare_schema: bool,
 }
 
 /// The place where a table is defined.
@@ -129,6 +144,8 @@ impl KnownTable {
             comment: None,
             descriptions: BTreeMap::new(),
             origin,
+            written: None,
+            has_bare_schema: false,
         };
         table.comment = table.get_schema().and_then(|schema| schema.comment.clone());
         table
@@ -136,6 +153,9 @@ impl KnownTable {
 
     pub fn kind(&self) -> TableKind {
         match self.origin {
+            Origin::Source { .. } if self.written.as_ref().is_some_and(|written| written.query.is_some()) => {
+                TableKind::View
+            }
             Origin::Source { .. } => TableKind::Table,
             Origin::View { .. } => TableKind::View,
             Origin::System(_) => TableKind::System,
@@ -159,15 +179,19 @@ impl KnownTable {
 
     /// Returns a view's query to an administrator. It may name what others must not know.
     pub fn show_view_sql(&self, reader: &Principal) -> Option<&str> {
-        match &self.origin {
-            Origin::View { sql, .. } if reader.is_admin() => Some(sql),
+        match (&self.origin, &self.written) {
+            (Origin::View { sql, .. }, _) if reader.is_admin() => Some(sql),
+            (_, Some(written)) if written.owner.admits(reader) => Some(&written.query.as_ref()?.text),
             _ => None,
         }
     }
 
     /// Whether the rows are stored somewhere, and not computed for each statement.
     pub fn is_stored(&self) -> bool {
-        matches!(self.origin, Origin::Source { .. } | Origin::View { is_materialized: true, .. })
+        match &self.written {
+            Some(written) => written.storage.is_some(),
+            None => matches!(self.origin, Origin::Source { .. } | Origin::View { is_materialized: true, .. }),
+        }
     }
 
     /// Returns what the source reports about a column, if the column's type is supported.
@@ -276,6 +300,12 @@ impl KnownTable {
         inherited
     }
 
+    fn note_written(&mut self, written: WrittenView<'_>) {
+        self.written = written.find_relation(&self.name).cloned();
+        let schema = self.written.as_ref().and_then(|_| written.find_schema(&self.name.source, &self.name.schema));
+        self.has_bare_schema = schema.is_some_and(|schema| schema.is_bare);
+    }
+
     /// Copies the declared descriptions from the state. The owner in a contract replaces that in a description.
     fn add_descriptions(&mut self, state: &ControlState) {
         let name = self.name.to_string();
@@ -342,5 +372,7 @@ fn describe_view(state: &ControlState, view: &View, known: &BTreeMap<&TableName,
         comment: view.description.clone(),
         descriptions: BTreeMap::new(),
         origin: Origin::View { sql: view.sql.clone(), is_materialized: view.materialized.is_some() },
+        written: None,
+        has_bare_schema: false,
     })
 }

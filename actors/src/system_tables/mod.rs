@@ -25,6 +25,7 @@ mod scheduled;
 mod sources;
 mod statements;
 mod usage;
+mod written;
 
 pub use self::scan::Tables;
 pub use crate::system_catalog::{TABLES, schema_of, schemas, system_table};

@@ -46,10 +46,12 @@ pub async fn list_relations(ctx: &Arc<NodeCtx>, known: &Known, reader: &Principa
     let mut graph = Graph { state: &state, known, tables, edges: Vec::new() };
     for table in &known.tables {
         match table.kind() {
-            TableKind::Table => graph.add(Vertex::new("source", &table.name.source), "contains", table.into(), None),
-            TableKind::View => {
+            TableKind::View if table.written.is_none() => {
                 graph.add_view_inputs(table);
                 graph.add_storage(table);
+            }
+            TableKind::Table | TableKind::View => {
+                graph.add(Vertex::new("source", &table.name.source), "contains", table.into(), None)
             }
             TableKind::System => {}
         }
@@ -121,7 +123,7 @@ impl<'a> Graph<'a> {
     fn add_view_inputs(&mut self, view: &KnownTable) {
         let Some(query) = self.find_query(view) else { return };
         let mut inner_views: Vec<&KnownTable> = self.tables.values().copied().collect();
-        inner_views.retain(|other| other.kind() == TableKind::View && query.uses(&other.name.table));
+        inner_views.retain(|other| other.name.is_view() && query.uses(&other.name.table));
         let inner_queries: Vec<&ViewQuery> = inner_views.iter().filter_map(|inner| self.find_query(inner)).collect();
         for name in &query.tables {
             let is_read_by_inner_view = inner_queries.iter().any(|inner| inner.tables.contains(name));

@@ -85,6 +85,7 @@ impl Tables {
             SystemTable::Contracts => {
                 scheduled::list_promises(ctx, self.list_known().await?, self.identify_manager().await)
             }
+            SystemTable::WrittenTables => super::written::list_relations(self.list_known().await?, reader),
             SystemTable::Triggers => scheduled::list_triggers(ctx, self.identify_manager().await),
             SystemTable::Queries => statements::list_queries(&QUERIES, gather::queries(coordinator, reader).await),
             SystemTable::Subqueries => {

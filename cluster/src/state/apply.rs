@@ -3,7 +3,7 @@
 //! ordered maps.
 //!
 //! INVARIANT: a refused command changes nothing. The epoch is raised if and only if something has changed that plans
-//! depend on: not by registers, quotas, runs, uses of keys and audit heads. Every command may be proposed again after a
+//! depend on: not by registers, quotas, runs, writes, uses of keys and audit heads. Every command may be proposed again after a
 //! lost reply: the second time it changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ use super::{
     change::Change,
     governance, grants, levels,
     members::{self, labels_bytes, release},
-    registers, resources, schedules, sealed, sources,
+    registers, resources, schedules, sealed, sources, written,
 };
 
 /// Applies one committed command.
@@ -99,6 +99,7 @@ fn change(state: &mut ControlState, command: &Command) -> Result<Change> {
         Command::ReportIdleRoles { node, roles } => members::rest(state, *node, roles),
         Command::ReportRelease { node, release } => levels::report_release(state, *node, release),
         Command::Run { subject, command } => schedules::apply_command(state, subject, command).map(|()| Change::None),
+        Command::Write(command) => written::apply_command(state, command).map(|()| Change::None),
         Command::RaiseLevel { to } => levels::raise_level(state, *to),
         Command::AddRole { role, .. } if state.desired.contains_key(role) => Ok(Change::None),
         Command::AddRole { role, desired } => want(state, role, Some(desired)),

@@ -82,6 +82,7 @@ impl Archive {
             governance: Governance { bearers: Default::default(), ..old.governance.clone() },
             // The versions that were published then may have been cleaned away since.
             schedules: old.schedules.keys().map(|subject| (subject.clone(), Default::default())).collect(),
+            written: super::written::restore(&old.written),
             ..old.clone()
         }
     }

@@ -27,6 +27,7 @@ mod snapshot;
 mod sources;
 mod triggers;
 mod views;
+mod written;
 
 pub use apply::apply;
 pub use archive::Archive;

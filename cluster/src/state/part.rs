@@ -48,6 +48,7 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
         outboxes: _,
         sealed: _,
         pools: _,
+        written: _,
     } = state;
     let understood = state.find_level_of(node);
     let mut part = ControlState {

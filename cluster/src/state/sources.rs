@@ -37,9 +37,12 @@ pub(super) fn apply_source(state: &mut ControlState, spec: &SourceSpec, expect_v
 }
 
 pub(super) fn drop_source(state: &mut ControlState, name: &SourceName) -> Result<Change> {
+    super::written::check_source_unused(&state.written, name.as_str())?;
     if state.sources.remove(name).is_none() {
         return Err(unknown(name));
     }
+    state.written.schemas.retain(|_, schema| schema.source != name.as_str());
+    state.written.folders.retain(|_, folder| folder.source != name.as_str());
     let role = Role::Edge(name.clone());
     state.desired.remove(&role);
     state.held.remove(&role);

@@ -77,6 +77,7 @@ fn proposer(command: &Command) -> Proposer {
         | Command::RevokeGrant { .. }
         | Command::SetDraining { .. }
         | Command::Run { .. }
+        | Command::Write(_)
         | Command::RaiseLevel { .. }
         | Command::Register { .. } => Proposer::Allowed(Coordinator),
         Command::Govern(command) => governor(command),

@@ -10,4 +10,5 @@ pub mod history;
 pub mod join;
 pub mod observed;
 pub mod relay;
+pub mod table_step;
 pub mod write;

@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef, TimeUnit};
 use serde::{Deserialize, Serialize};
 
+use super::table_step::{TableFacts, TableStep};
 use crate::{
     ErrorCode, MeshError, MeshId, Result,
     decimal::UNCONSTRAINED,
@@ -60,13 +61,18 @@ pub enum WriteStep {
     Expire { published: u64 },
     /// Commits at once, to the table of memories. It can be repeated, and needs `Level::WRITES`.
     EraseMemories(Erasure),
+    /// A step on a table that statements write.
+    Table(TableStep),
 }
 
 impl WriteStep {
     /// Returns the level that the release of an edge must support to take this step.
     pub fn level(&self) -> Level {
         match self {
-            Self::Stage(Staging { merge: Some(_), .. }) | Self::Expire { .. } | Self::EraseMemories(_) => Level::WRITES,
+            Self::Stage(Staging { merge: Some(_), .. })
+            | Self::Expire { .. }
+            | Self::EraseMemories(_)
+            | Self::Table(_) => Level::WRITES,
             Self::Reassign(_) => Level::GOVERNANCE,
             Self::Open(_)
             | Self::Stage(_)
@@ -82,6 +88,7 @@ impl WriteStep {
     pub fn find_sent_columns(&self) -> Option<&SchemaRef> {
         match self {
             Self::Stage(staging) => Some(&staging.columns.0),
+            Self::Table(step) => step.find_sent_columns(),
             _ => None,
         }
     }
@@ -153,6 +160,7 @@ pub enum WriteReply {
     Expired {
         next_in_ms: Option<u64>,
     },
+    Table(Box<TableFacts>),
 }
 
 /// Returns the most characters that a stored column allows, if it has a limit.

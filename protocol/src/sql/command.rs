@@ -129,7 +129,7 @@ impl Command {
     }
 }
 
-fn is_cut_off(sql: &str) -> bool {
+pub(super) fn is_cut_off(sql: &str) -> bool {
     split_lexemes(sql).any(|lexeme| !lexeme.is_closed)
 }
 

@@ -11,21 +11,25 @@ use crate::error::{ErrorCode, MeshError, Result};
 pub(super) fn parse_copy(mut words: Words<'_>) -> Result<Command> {
     let source = read_copy_source(&mut words)?;
     if !words.take_keyword("stdout") {
-        return Err(report_unsupported("COPY to anything but STDOUT"));
+        return Err(report_unsupported("COPY to anything but STDOUT or a file of a writable source"));
     }
-    let query = match (source.strip_prefix('('), source.split_once('(')) {
+    let options: Vec<Token> = words.map(|(token, ..)| token).collect();
+    Ok(Command::Copy { query: write_copied_query(source), format: CopyFormat::parse_options(&options)? })
+}
+
+/// Returns the query for what stands between `COPY` and `TO`.
+pub(super) fn write_copied_query(source: &str) -> String {
+    match (source.strip_prefix('('), source.split_once('(')) {
         (Some(query), _) => query.strip_suffix(')').unwrap_or(query).to_owned(),
         (None, Some((table, columns))) => {
             format!("SELECT {} FROM {}", columns.trim_end().trim_end_matches(')'), table.trim())
         }
         (None, None) => format!("SELECT * FROM {source}"),
-    };
-    let options: Vec<Token> = words.map(|(token, ..)| token).collect();
-    Ok(Command::Copy { query, format: CopyFormat::parse_options(&options)? })
+    }
 }
 
 /// Moves behind `TO`, and returns the text before it.
-fn read_copy_source<'a>(words: &mut Words<'a>) -> Result<&'a str> {
+pub(super) fn read_copy_source<'a>(words: &mut Words<'a>) -> Result<&'a str> {
     let (sql, mut start) = (words.sql, words.clone());
     let (mut depth, mut place) = (0_isize, None);
     for (token, begin, end) in words {
@@ -56,7 +60,7 @@ pub enum CopyFormat {
 
 impl CopyFormat {
     /// From what follows `TO STDOUT`: `WITH (FORMAT csv, HEADER)`, or `CSV HEADER` as before PostgreSQL 9.
-    fn parse_options(options: &[Token]) -> Result<Self> {
+    pub(super) fn parse_options(options: &[Token]) -> Result<Self> {
         let (mut format, mut header) = ("text".to_owned(), false);
         let (mut delimiter, mut null, mut quote) = (None, None, '"');
         let mut options =

@@ -15,6 +15,7 @@ mod setting;
 mod tokens;
 mod views;
 mod words;
+pub mod writes;
 
 pub use admin::{AdminCommand, Commented, Listing};
 pub use command::{Command, Handler};

@@ -164,6 +164,7 @@ pub enum Command {
         subject: String,
         command: super::RunCommand,
     },
+    Write(super::WriteCommand),
     /// Puts resources in order, and then deletes others. If one step is refused, none is made.
     ApplyResources {
         put: Vec<Resource>,
@@ -259,6 +260,7 @@ impl fmt::Display for Command {
             Command::AddRole { role, .. } => write!(f, "add role {role}"),
             Command::SealSecret { source, option, .. } => write!(f, "seal {option} of {source}"),
             Command::ShareSecret { node, source, option, .. } => write!(f, "{node} shares {option} of {source}"),
+            Command::Write(_) => f.write_str("change of written tables"),
             Command::Run { subject, .. } => write!(f, "run of {subject}"),
             Command::ApplyResources { put, delete, .. } => {
                 write!(f, "put {} resources and delete {}", put.len(), delete.len())

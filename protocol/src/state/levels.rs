@@ -112,7 +112,7 @@ impl Command {
             Self::PutGrant { grant } => grant.allowed.iter().flatten().map(Allowed::level).max().unwrap_or_default(),
             Self::PutResource { resource, .. } => resource.level(),
             Self::DeleteResource { id, .. } => id.level(),
-            Self::Run { command: RunCommand::Withdraw { .. }, .. } => Level::WRITES,
+            Self::Run { command: RunCommand::Withdraw { .. }, .. } | Self::Write(_) => Level::WRITES,
             Self::Run { .. } => Level::RESULTS,
             Self::SealSecret { .. } | Self::ShareSecret { .. } => Level::CREDENTIALS,
             Self::ApplyResources { put, .. } => put.iter().map(Resource::level).fold(Level::GOVERNANCE, Level::max),

@@ -21,6 +21,7 @@ mod sealed;
 mod trigger;
 mod user;
 mod view;
+mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,6 +55,10 @@ use serde::{Deserialize, Serialize};
 pub use trigger::{Condition, Firing, Outbox, PENDING_MAX, Trigger, name_trigger_subject};
 pub use user::User;
 pub use view::{Sharing, VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views, qualify_view};
+pub use written::{
+    Changes, ColumnRules, EndedCommit, Folder, FolderEdit, MAIN_SCHEMA, PendingCommit, Reader, Relation, RelationKind,
+    RelationQuery, Storage, TEMPORARY_SCHEMA, WriteCommand, Written, WrittenSchema, WrittenView,
+};
 
 use crate::{
     ids::{Epoch, MeshId, NodeId, NodeUuid, SourceName},
@@ -121,6 +126,9 @@ pub struct ControlState {
     pub sealed: SealedSecrets,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pools: Pools,
+    /// What statements have created in writable sources. Its changes do not raise the epoch.
+    #[serde(default, skip_serializing_if = "Written::is_unused")]
+    pub written: Written,
 }
 
 /// Facts about the mesh, set when it is founded.

@@ -159,6 +159,9 @@ impl ControlState {
     /// What a materialized view has published in this table.
     pub fn find_publication(&self, table: &TableName) -> Option<&Publication> {
         self.views.get(&table.table)?.value.name_storage().filter(|storage| storage == table)?;
+        if self.written.has_relation(table) {
+            return None;
+        }
         self.schedules.get(&qualify_view(&table.table))?.published.as_ref()
     }
 

@@ -48,7 +48,9 @@ impl StoredTable {
                 let next = staged.filter(|staged| staged.version.number > self.commits.len() as u64).cloned();
                 self.commits.push(next.ok_or_else(|| MeshError::new(ErrorCode::WriteConflict, "the version exists"))?);
             }
-            WriteStep::Change(_) | WriteStep::Reassign(_) | WriteStep::EraseMemories(_) => return Err(refuse_writing()),
+            WriteStep::Change(_) | WriteStep::Reassign(_) | WriteStep::EraseMemories(_) | WriteStep::Table(_) => {
+                return Err(refuse_writing());
+            }
             WriteStep::Expire { .. } => return Ok(WriteReply::Expired { next_in_ms: None }),
             WriteStep::Discard(_) | WriteStep::Clean { .. } | WriteStep::Erase { .. } => return Ok(WriteReply::Done),
         }

@@ -81,9 +81,10 @@ fn find_role(module: &[String]) -> Option<&str> {
     let [folder, name, ..] = module else { return None };
     match (folder.as_str(), name.as_str()) {
         ("actors", "coordinator" | "planner" | "policy" | "edge" | "worker") => Some(name),
-        ("actors", "admin" | "management" | "memories" | "problems" | "scheduler" | "service" | "system_tables") => {
-            Some("coordinator")
-        }
+        (
+            "actors",
+            "admin" | "management" | "memories" | "problems" | "scheduler" | "service" | "system_tables" | "writes",
+        ) => Some("coordinator"),
         _ => None,
     }
 }

@@ -13,6 +13,7 @@ use greylag_protocol::{
     ids::RESERVED_NAMES,
     messages::control::{RequestedTable, TableName, Visibility},
     schema::{SourceSchema, WireSchema},
+    state::TEMPORARY_SCHEMA,
     statement::Session,
 };
 
@@ -56,13 +57,17 @@ pub async fn references(
     Ok(of(&narrowed, tables))
 }
 
-/// Gives the catalog the session's search path and the statement's nested views.
+/// Gives the catalog the session's search path and the statement's nested views. Temporary tables are found first.
 fn adapt_catalog(catalog: &Arc<Catalog>, session: &Session, views: &NestedViews) -> Arc<Catalog> {
-    let search_path = &session.options.search_path;
+    let changes = session.options.workspace.get_changes();
+    let temporary = changes.relations.values().flatten().filter(|relation| relation.is_temporary());
+    let temporary: BTreeSet<String> =
+        temporary.map(|relation| format!("{}.{TEMPORARY_SCHEMA}", relation.name.source)).collect();
+    let search_path: Vec<String> = temporary.into_iter().chain(session.options.search_path.iter().cloned()).collect();
     if search_path.is_empty() && views.is_empty() {
         return catalog.clone();
     }
-    Arc::new(Catalog { search_path: search_path.clone(), views: views.clone(), ..Catalog::clone(catalog) })
+    Arc::new(Catalog { search_path, views: views.clone(), ..Catalog::clone(catalog) })
 }
 
 /// Stands for a table that does not exist. Only a policy about all resources can permit anything on it.

@@ -13,6 +13,7 @@ mod renew_test;
 mod requested;
 mod unreadable;
 mod views;
+mod written;
 
 use std::{
     collections::BTreeMap,
@@ -22,8 +23,12 @@ use std::{
 
 use async_trait::async_trait;
 use greylag_protocol::{
-    Epoch, ErrorClass, ErrorCode, MeshError, Result, SourceName, messages::control::TableName, principal::Principal,
-    schema::SourceSchema, state::ControlState, statement::Session,
+    Epoch, ErrorClass, ErrorCode, MeshError, Result, SourceName,
+    messages::control::TableName,
+    principal::Principal,
+    schema::SourceSchema,
+    state::{Changes, ControlState},
+    statement::Session,
 };
 use parking_lot::Mutex;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
@@ -36,6 +41,7 @@ use self::{
     actor::{CatalogActor, CatalogMessage, has_files},
     core::CatalogView,
     views::Expansions,
+    written::Overlay,
 };
 pub use self::{
     known::{narrow_catalog, nothing},
@@ -72,6 +78,7 @@ pub struct CatalogHandle {
     /// When each source was last read because a statement did not match its schema.
     doubted: Arc<Mutex<BTreeMap<SourceName, Instant>>>,
     expansions: Arc<Expansions>,
+    overlay: Arc<Overlay>,
 }
 
 impl CatalogHandle {
@@ -80,7 +87,14 @@ impl CatalogHandle {
         let (publish, views) = watch::channel(Arc::new(CatalogView::default()));
         let name = ctx.name("coordinator/catalog");
         let (actor, _) = Actor::spawn_linked(Some(name), CatalogActor, (ctx.clone(), publish), parent).await?;
-        Ok(Self { ctx: ctx.clone(), actor, views, doubted: Arc::default(), expansions: Arc::default() })
+        Ok(Self {
+            ctx: ctx.clone(),
+            actor,
+            views,
+            doubted: Arc::default(),
+            expansions: Arc::default(),
+            overlay: Arc::default(),
+        })
     }
 
     pub fn is(&self, cell: &ActorCell) -> bool {
@@ -88,12 +102,19 @@ impl CatalogHandle {
     }
 
     pub fn view(&self) -> Arc<CatalogView> {
-        self.views.borrow().clone()
+        self.view_with(&Changes::default())
+    }
+
+    /// Returns the catalog as a transaction with these changes sees it.
+    pub fn view_with(&self, changes: &Changes) -> Arc<CatalogView> {
+        let listed = self.views.borrow().clone();
+        self.overlay.complete(listed, &self.ctx.mesh.state().written, changes)
     }
 
     /// Returns the catalog once it has the sources that are declared now, or after a short wait.
     pub async fn await_declared(&self) -> Arc<CatalogView> {
-        settled(&mut self.views.clone(), self.ctx.mesh.state().epoch, |_| true).await
+        settled(&mut self.views.clone(), self.ctx.mesh.state().epoch, |_| true).await;
+        self.view()
     }
 
     /// Requests a new read of a source's schema and waits for it.
@@ -182,10 +203,48 @@ impl CatalogHandle {
     /// Resolves the tables of a statement. If names cannot be resolved, sources that could help are read once more.
     /// This may compute for long: call it where it delays nobody else.
     pub async fn references(&self, statement: &Arc<dyn ParsedStatement>, session: &Session) -> Result<References> {
-        if statement.list_view_names().is_empty() {
-            return self.resolve_names(statement, session, &NestedViews::new()).await;
+        let state = self.ctx.mesh.state();
+        if state.written.relations.is_empty()
+            && session.options.workspace.get_changes().relations.is_empty()
+            && statement.list_view_names().is_empty()
+        {
+            let references = self.resolve_names(statement, session, &NestedViews::new()).await?;
+            // The first written relation may have come to this node's knowledge meanwhile.
+            if self.ctx.mesh.state().written.relations.is_empty() {
+                return Ok(references);
+            }
+        }
+        let references = self.resolve_with_views(statement, session, &AtomicUsize::new(0)).await?;
+        if !references.tables.iter().any(|table| state.written.has_relation(table)) {
+            return Ok(references);
+        }
+        // A statement sees what was committed through any node before it. Without a leader, nothing is committed.
+        let _ = timeout(CATCH_UP_MAX, self.ctx.mesh.catch_up()).await;
+        if self.ctx.mesh.state().written.revision == state.written.revision {
+            return Ok(references);
         }
         self.resolve_with_views(statement, session, &AtomicUsize::new(0)).await
+    }
+
+    /// Resolves the one table that a statement names, without looking into it if it is a view.
+    pub async fn resolve_table(
+        &self,
+        statement: &Arc<dyn ParsedStatement>,
+        session: &Session,
+    ) -> Result<Option<TableName>> {
+        Ok(self.resolve_names(statement, session, &NestedViews::new()).await?.tables.pop())
+    }
+
+    async fn resolve_in(
+        &self,
+        listed: &Arc<CatalogView>,
+        statement: &Arc<dyn ParsedStatement>,
+        session: &Session,
+        nested: &NestedViews,
+    ) -> Result<References> {
+        let changes = session.options.workspace.get_changes();
+        let view = self.overlay.complete(listed.clone(), &self.ctx.mesh.state().written, &changes);
+        known::references(&self.ctx, session, statement, view.choose_catalog(&**statement), nested).await
     }
 
     async fn resolve_names(
@@ -198,14 +257,18 @@ impl CatalogHandle {
         let state = self.ctx.mesh.state();
         let concerns = |source: &SourceName| !is_foreign(&state, source, &session.principal, statement.text());
         let mut view = settled(&mut views, state.epoch, concerns).await;
-        let mut error =
-            match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement), nested).await {
-                Ok(references) => return Ok(references),
-                Err(error) if !may_be_helped(&error) => return Err(error),
-                Err(error) => error,
-            };
+        let mut error = match self.resolve_in(&view, statement, session, nested).await {
+            Ok(references) => return Ok(references),
+            Err(error) if !may_be_helped(&error) => return Err(error),
+            Err(error) => error,
+        };
         // The source may just have been declared on another node. Without a leader this is impossible.
         let _ = timeout(CATCH_UP_MAX, self.ctx.mesh.catch_up()).await;
+        if self.ctx.mesh.state().written.revision != state.written.revision
+            && let Ok(references) = self.resolve_in(&view, statement, session, nested).await
+        {
+            return Ok(references);
+        }
         // An error names one source, and the statement may name new files in several. Each is listed at most once.
         let mut listed: Vec<SourceName> = Vec::new();
         loop {
@@ -218,7 +281,7 @@ impl CatalogHandle {
             }
             listed.extend(found);
             view = views.borrow_and_update().clone().keep_unavailable(concerns);
-            match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement), nested).await {
+            match self.resolve_in(&view, statement, session, nested).await {
                 Err(next) if may_be_helped(&next) => error = next,
                 outcome => return outcome,
             }
@@ -232,7 +295,7 @@ impl CatalogHandle {
         loop {
             let changed = timeout_at(until, views.changed()).await;
             view = views.borrow_and_update().clone().keep_unavailable(concerns);
-            match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement), nested).await {
+            match self.resolve_in(&view, statement, session, nested).await {
                 Ok(references) => return Ok(references),
                 Err(error) if !may_be_helped(&error) || !matches!(changed, Ok(Ok(()))) => return Err(error),
                 Err(error) if view.refreshes > requested && is_final(&view) => return Err(error),

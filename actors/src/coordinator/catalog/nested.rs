@@ -1,5 +1,5 @@
 //! Resolves the views that a statement reads as tables: shared ones, those that policies name, those that
-//! `unreadable` finds, and materialized ones whose query runs in a time zone of its own.
+//! `unreadable` finds, materialized ones whose query runs in a time zone of its own, and those of writable sources.
 //!
 //! INVARIANT: a view that the reader may not know of is not nested, so its name fails like that of no view.
 
@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use greylag_cluster::environment::Cores;
 use greylag_governance::policy::describe_view;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
@@ -19,6 +20,7 @@ use greylag_protocol::{
     messages::control::TableName,
     state::{ControlState, Versioned, View},
     statement::Session,
+    workspace::Workspace,
 };
 
 use super::{
@@ -29,11 +31,12 @@ use super::{
 };
 use crate::{
     policy::port::{find_view_owner, is_private, report_ended_sharing},
-    ports::planner::{Catalog, NestedView, NestedViews, ParsedStatement, References},
+    ports::planner::{Catalog, NestedView, NestedViews, ParsedStatement, References, name_nested_view},
+    task::computed,
 };
 
 /// Most nested views of one statement, also within each other.
-const NESTED_MAX: usize = 64;
+const NESTED_MAX: usize = 256;
 
 impl CatalogHandle {
     /// `count` is the number of views that the outermost statement has nested so far.
@@ -50,24 +53,60 @@ impl CatalogHandle {
                 if let Some(stored) = state.views.get(&name)
                     && self.shows_nested(&state, session, &stored.value).await?
                 {
-                    if count.fetch_add(1, Ordering::Relaxed) >= NESTED_MAX {
-                        return Err(MeshError::unsupported(format!(
-                            "a statement can read at most {NESTED_MAX} views that are shared or have policies"
-                        )));
-                    }
+                    count_view(count)?;
                     views.insert(name, Arc::new(self.nest_view(&state, session, stored, count).await?));
                 }
             }
             let mut references = self.resolve_names(statement, session, &views).await?;
+            if self.nest_written_views(&references, session, count, &mut views).await? {
+                references.catalog = Arc::new(Catalog { views: views.clone(), ..Catalog::clone(&references.catalog) });
+            }
             let within = views.values().flat_map(|view| &view.query.tables);
             let tables: BTreeSet<TableName> = references.tables.iter().chain(within).cloned().collect();
             if tables.iter().any(|table| requested(table, &references.catalog).is_err()) {
                 // The reader's catalog lacks what only the views read.
-                let sources = narrow_catalog(&self.view().catalog_with_types, &tables).sources;
+                let sources = narrow_catalog(
+                    &self.view_with(&session.options.workspace.get_changes()).catalog_with_types,
+                    &tables,
+                )
+                .sources;
                 references.catalog = Arc::new(Catalog { sources, ..Catalog::clone(&references.catalog) });
             }
             Ok(References { tables: tables.into_iter().collect(), ..references })
         })
+    }
+
+    /// Adds the views of writable sources that a statement names, and returns whether there are any. Their queries have
+    /// the reader's rights.
+    async fn nest_written_views(
+        &self,
+        references: &References,
+        session: &Session,
+        count: &AtomicUsize,
+        views: &mut NestedViews,
+    ) -> Result<bool> {
+        let state = self.ctx.mesh.state();
+        let changes = session.options.workspace.get_changes();
+        let before = views.len();
+        for name in &references.tables {
+            let view = state.written.view_with(&changes).find_relation(name).filter(|found| found.storage.is_none());
+            let Some((view, query)) = view.and_then(|view| Some((view, view.query.as_ref()?))) else { continue };
+            count_view(count)?;
+            let (catalog, own_session, text) = (self.clone(), session.clone(), query.text.clone());
+            let parsing = async move { catalog.parse_with_views(&own_session, &text).await };
+            let statement = computed(&self.ctx.computing, Cores::One, "parsing", (), parsing).await?;
+            let query =
+                self.resolve_with_views(&statement, session, count).await.map_err(|error| match error.code {
+                    // The error would name an input that the reader may not know of.
+                    ErrorCode::UnknownTable => {
+                        MeshError::new(error.code, format!("an input of the view `{name}` is not known"))
+                    }
+                    _ => error,
+                })?;
+            let nested = NestedView::new(requested(name, &references.catalog)?, view.stamp, query);
+            views.insert(name_nested_view(name), Arc::new(nested));
+        }
+        Ok(views.len() > before)
     }
 
     async fn nest_view(
@@ -89,7 +128,8 @@ impl CatalogHandle {
         }
         let principal = find_view_owner(&self.ctx, state, &view).await?;
         self.look_for_inputs(&view).await;
-        let owner = Session { principal, claims: Claims::default(), ..reader.clone() };
+        let mut owner = Session { principal, claims: Claims::default(), ..reader.clone() };
+        owner.options.workspace = Workspace::default();
         let is_stored = self.choose_storage(state, &owner, &mut view).await?;
         if !is_stored {
             check_query_served(state, &view)?;
@@ -126,4 +166,13 @@ impl CatalogHandle {
         let statement = self.parse_with_views(session, view.query.as_ref().map_or("", |query| &query.text)).await?;
         self.resolve_with_views(&statement, session, count).await
     }
+}
+
+fn count_view(count: &AtomicUsize) -> Result<()> {
+    if count.fetch_add(1, Ordering::Relaxed) >= NESTED_MAX {
+        return Err(MeshError::unsupported(format!(
+            "a statement can read at most {NESTED_MAX} views that are shared, have policies or lie in a writable source"
+        )));
+    }
+    Ok(())
 }

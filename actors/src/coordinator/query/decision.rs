@@ -69,7 +69,7 @@ fn add_tables(request: &mut AuthorizationRequest, named: &References, catalog: &
     for table in named.statement.tables(&named.catalog)? {
         let Err(position) = request.tables.binary_search_by(|known| known.table.cmp(&table)) else { continue };
         request.tables.insert(position, requested(&table, catalog)?);
-        let Some(view) = named.catalog.views.get(&table.table).filter(|view| view.described.table == table) else {
+        let Some(view) = named.catalog.find_view(&table) else {
             continue;
         };
         let Some(owner) = &view.owner else {
@@ -85,6 +85,7 @@ fn add_tables(request: &mut AuthorizationRequest, named: &References, catalog: &
             claims: Claims::default(),
             shared: Vec::new(),
             within: Some((table.table, view.version)),
+            changes: Default::default(),
         };
         add_tables(&mut owners, &view.query, catalog)?;
         request.shared.push(owners);

@@ -10,7 +10,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::array::RecordBatch;
-use greylag_protocol::{QueryId, SourceName, row_bytes::batch_bytes, statement::Session};
+use greylag_protocol::{QueryId, SourceName, name::TableName, row_bytes::batch_bytes, statement::Session};
 use parking_lot::Mutex;
 use tokio::time::{Duration, Instant};
 
@@ -115,7 +115,12 @@ impl Prepared {
                 (before, now) => before.is_none() && now.is_none(),
             }
         };
+        // A commit may have come between, and the decision has the version of each written table.
+        let is_written = |table: &TableName| {
+            state.is_writable(&table.source) && state.find_publication(table).is_none() && !state.is_memory_table(table)
+        };
         self.grant.epoch() >= state.governance.decided_since
+            && !self.references.tables.iter().any(is_written)
             && self.references.tables.iter().all(|table| unchanged(&table.source))
     }
 }

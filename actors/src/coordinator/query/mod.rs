@@ -55,6 +55,7 @@ pub use findings::{Findings, facts};
 pub use request::StatementRequest;
 pub use run::Run;
 pub use state::{Ending, Query};
+pub(crate) use transaction::Kept;
 pub use transaction::SnapshotPermits;
 
 pub use super::{lost, metering, subquery::RunFacts};

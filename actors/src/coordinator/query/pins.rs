@@ -13,7 +13,7 @@ use greylag_protocol::{
     level::Level,
     messages::{control::TableName, edge::SharedSnapshot},
     schema::{Dialect, SourceSchema, TableSchema},
-    versions::{AsOf, Pin, PinRequest, PinnedTable, name_snapshot},
+    versions::{AsOf, Pin, PinRequest, PinnedTable, WrittenVersion, name_snapshot},
 };
 use tokio::time::Instant;
 
@@ -45,6 +45,8 @@ pub struct Pins {
     tables: BTreeMap<TableName, Pin>,
     /// Versions that are not chosen anew.
     fixed: BTreeMap<TableName, String>,
+    /// Tables that the transaction has changed. A rollback to a savepoint may take their versions away.
+    uncommitted: Vec<TableName>,
     /// Sources at which an edge has not found a version. Their edges may have different files.
     doubted: Vec<SourceName>,
     pub transaction: Option<Arc<Kept>>,
@@ -119,9 +121,20 @@ pub fn needs_versions(query: &Query, references: &References) -> bool {
     let state = query.ctx().mesh.state();
     references.statement.is_explain()
         || references.tables.iter().any(|table| state.find_publication(table).is_some())
+        || reads_written(query, references)
         || query.session.options.transaction.0.strong_count() > 0
         || !references.statement.past_tables(&references.catalog).is_empty()
         || list_sources(references).any(|source| has_bare_table(references, source))
+}
+
+/// Whether the statement names a table or view that statements have created. Only its pins tell the columns of these.
+pub(super) fn reads_written(query: &Query, references: &References) -> bool {
+    references.tables.iter().any(|table| is_written(query, table))
+}
+
+pub(super) fn is_written(query: &Query, table: &TableName) -> bool {
+    let changes = query.session.options.workspace.get_changes();
+    query.ctx().mesh.state().written.view_with(&changes).find_relation(table).is_some()
 }
 
 pub fn has_version_of(past: &[TableName], table: &TableName) -> bool {
@@ -162,6 +175,8 @@ impl Pins {
             }
             let pinned = if source.dialect == Dialect::DataFusion {
                 let tables = references.tables.iter().chain(&past).filter(|table| table.source == name.as_str());
+                let views = references.catalog.list_nested_views();
+                let tables = tables.filter(|table| views.iter().all(|view| view.described.table != **table));
                 self.pin_tables(query, asker, source, tables.cloned().collect()).await
             } else {
                 self.pin_database(query, asker, name).await.map(|()| Vec::new())
@@ -187,13 +202,45 @@ impl Pins {
     /// their checks.
     fn fix_published(&mut self, query: &Query, grant: &Grant, past: &[TableName]) -> Result<()> {
         for (table, published) in grant.versions() {
-            if !has_version_of(past, table) {
+            if let Some(version) = WrittenVersion::parse(published) {
+                self.fix_written(query, table, version, past)?;
+            } else if !has_version_of(past, table) {
                 let kept = self.transaction.as_ref().and_then(|transaction| transaction.get_version(table));
                 self.fixed.entry(table.clone()).or_insert(kept.unwrap_or_else(|| published.clone()));
             } else if !query.ctx().mesh.state().shows_unpublished(&table.source, &query.session.principal) {
                 let message = format!("only administrators may read other versions of `{table}`");
                 return Err(MeshError::new(ErrorCode::Denied, message));
             }
+        }
+        Ok(())
+    }
+
+    /// Fixes the versions of a table that statements write. A transaction reads its own rows at every isolation level.
+    fn fix_written(
+        &mut self,
+        query: &Query,
+        table: &TableName,
+        version: WrittenVersion,
+        past: &[TableName],
+    ) -> Result<()> {
+        let earlier = past.iter().filter(|past| past.source == table.source && past.schema == table.schema);
+        for earlier in earlier.filter(|past| AsOf::split_name(&past.table).0 == table.table) {
+            // Past versions have the rows that were deleted before the table was shared.
+            let state = query.ctx().mesh.state();
+            let relation = state.written.relations.get(&table.to_string());
+            if !relation.is_some_and(|relation| relation.owner.admits(&query.session.principal)) {
+                return Err(MeshError::denied(format!("only its owner may read other versions of `{table}`")));
+            }
+            self.fixed
+                .entry(earlier.clone())
+                .or_insert(WrittenVersion::new(&version.folder, version.run, "").to_string());
+        }
+        let changes = query.session.options.workspace.get_changes();
+        let is_own = changes.edits.contains_key(&version.folder) || changes.relations.contains_key(&table.to_string());
+        let kept = self.transaction.as_ref().filter(|_| !is_own).and_then(|transaction| transaction.get_version(table));
+        self.fixed.entry(table.clone()).or_insert(kept.unwrap_or_else(|| version.to_string()));
+        if is_own {
+            self.uncommitted.push(table.clone());
         }
         Ok(())
     }
@@ -269,7 +316,7 @@ impl Pins {
 
     /// A version that lasts holds for later runs of the statement, and for later statements of its transaction.
     fn keep_pin(&mut self, query: &Query, table: TableName, pin: Pin) {
-        if let Some(transaction) = &self.transaction {
+        if let Some(transaction) = self.transaction.as_ref().filter(|_| !self.uncommitted.contains(&table)) {
             if pin.is_lasting {
                 transaction.keep_version(&table, &pin.version);
             } else {

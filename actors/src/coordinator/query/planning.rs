@@ -12,7 +12,7 @@ use greylag_protocol::{
 };
 
 pub use super::prepared::Prepared;
-use super::{crew::lay_out_workers, prepared, progress::Progress, state::Query};
+use super::{crew::lay_out_workers, pins::is_written, prepared, progress::Progress, state::Query};
 use crate::{
     NodeCtx,
     coordinator::{
@@ -98,7 +98,8 @@ pub(super) async fn plan(
             Ok(Planned::Ready(authorized.with_plan(plan)))
         }
         Err(error) if is_about_columns(error.code) => {
-            match coordinator.catalog.changed(&references.catalog, grant.tables()).await {
+            let listed: Vec<_> = grant.tables().iter().filter(|table| !is_written(query, table)).cloned().collect();
+            match coordinator.catalog.changed(&references.catalog, &listed).await {
                 Some(source) => {
                     let message = "the statement does not fit its tables as they were";
                     Err(MeshError::new(ErrorCode::TablesChanged, message).of_source(source))

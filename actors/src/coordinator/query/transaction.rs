@@ -77,6 +77,11 @@ impl Kept {
         Self { expires, versions, databases, guards, told, _expiry: expiry }
     }
 
+    /// Returns the version of a table that the session's transaction has read, if it is at `REPEATABLE READ`.
+    pub fn find_version_read(session: &greylag_protocol::statement::Session, table: &TableName) -> Option<String> {
+        session.options.transaction.0.upgrade()?.pinned.get()?.downcast_ref::<Self>()?.get_version(table)
+    }
+
     pub fn get_version(&self, table: &TableName) -> Option<String> {
         self.versions.lock().get(table).cloned()
     }

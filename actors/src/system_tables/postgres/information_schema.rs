@@ -55,7 +55,10 @@ fn describe_schema(name: &str) -> Row {
 fn describe_table(table: &Object) -> Row {
     let table_type = if table.is_base_table() { "BASE TABLE" } else { "VIEW" };
     let mut row = name_table(table);
-    row.extend(row! { table_type: table_type, is_insertable_into: "NO", is_typed: "NO" });
+    let is_writable = table.is_base_table() && table.known.written.is_some();
+    row.extend(
+        row! { table_type: table_type, is_insertable_into: if is_writable { "YES" } else { "NO" }, is_typed: "NO" },
+    );
     row
 }
 

@@ -158,6 +158,11 @@ impl<'a> Object<'a> {
         self.known.kind() == TableKind::Table
     }
 
+    /// Whether this is a materialized view of a writable source. Clients see those of the mesh as plain views too.
+    pub(super) fn is_only_materialized(&self) -> bool {
+        !self.is_base_table() && self.known.is_stored() && self.known.written.is_some()
+    }
+
     fn find_number(&self, name: &str) -> Option<i64> {
         self.columns.iter().find(|column| column.name == name).map(|column| column.number)
     }
@@ -198,7 +203,7 @@ impl Key {
 
 /// Names the schema in which clients find a table.
 fn name_schema(table: &KnownTable) -> String {
-    if table.kind() != TableKind::Table {
+    if table.get_schema().is_none() || table.has_bare_schema {
         table.name.schema.clone()
     } else if table.is_in_default_schema() {
         table.name.source.clone()

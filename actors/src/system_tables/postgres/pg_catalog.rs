@@ -56,7 +56,7 @@ pub(super) fn list_rows(table: &str, objects: &Objects, session: &Session) -> Ve
         "pg_tables" => tables.filter(|table| table.is_base_table()).map(summarize_table).collect(),
         "pg_stat_user_tables" => tables.filter(|table| table.is_base_table()).map(describe_statistics).collect(),
         "pg_views" => {
-            let views = tables.filter(|table| !table.is_base_table());
+            let views = tables.filter(|table| !table.is_base_table() && !table.is_only_materialized());
             views.map(|view| summarize_view(view, &session.principal)).collect()
         }
         "pg_matviews" => {
@@ -175,8 +175,8 @@ fn describe_class(table: &Object) -> Row {
         relam: if is_table { HEAP } else { 0 },
         reltuples: estimate_rows(table),
         relhasindex: !table.keys.is_empty(),
-        relpersistence: "p",
-        relkind: if is_table { "r" } else { "v" },
+        relpersistence: if table.known.written.as_ref().is_some_and(|written| written.is_temporary()) { "t" } else { "p" },
+        relkind: if is_table { "r" } else if table.is_only_materialized() { "m" } else { "v" },
         relnatts: table.columns.len() as i64,
         relhastriggers: table.is_linked,
         relispopulated: true,

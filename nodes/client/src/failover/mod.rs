@@ -143,7 +143,14 @@ impl FailoverClient {
     }
 
     async fn start(&self, sql: &str, deadline: Deadline) -> Result<Answer> {
-        self.read(statement_ticket(sql), None, deadline).await
+        if !greylag_protocol::sql::writes::is_write(sql) {
+            return self.read(statement_ticket(sql), None, deadline).await;
+        }
+        // The mesh commits once for each ticket, however often that is redeemed.
+        let info = self.call_any(|client| async move { client.flight_info(sql).await }).await?;
+        self.shared.learn(list_locations(&info));
+        let Some(ticket) = ticket_of(&info) else { return Answer::empty(&info) };
+        self.read(ticket, None, deadline).await
     }
 
     /// Starts a statement in the background.

@@ -73,11 +73,14 @@ use greylag_macros::outline_futures;
 use greylag_ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options, refuse_writing};
 use greylag_protocol::{
     MeshError, Result,
-    messages::write::{WriteReply, WriteRequest, WriteStep},
+    messages::{
+        table_step::{TableFacts, TableStep},
+        write::{WriteReply, WriteRequest, WriteStep},
+    },
     schema::{Dialect, SourceSchema},
     state::SourceSpec,
     statement::BatchStream,
-    versions::{FileRow, Pin, PinRequest},
+    versions::{FileRow, Pin, PinRequest, WrittenVersion},
 };
 
 use self::{
@@ -137,6 +140,21 @@ impl FilesConnector {
         Ok(connector)
     }
 
+    async fn take_table_step(&self, folder: &str, step: TableStep, rows: BatchStream) -> Result<WriteReply> {
+        let wanted = match &step {
+            TableStep::Create { .. } => Some(WrittenVersion::new(folder, 0, "")),
+            TableStep::Describe { run, name } => Some(WrittenVersion::new(folder, *run, name)),
+            _ => None,
+        };
+        let reply = writing::take_table_step(&self.source.context, folder, step, rows).await?;
+        let Some(wanted) = wanted else { return Ok(reply) };
+        let found = self.source.find_written(&wanted, None).await?;
+        let name = WrittenVersion::parse(&found.name).map(|version| version.name).unwrap_or_default();
+        let mut facts = TableFacts::new(name, found.table.rows.unwrap_or_default(), 0);
+        facts.described = Some(describe_table(&Default::default(), Some(&found.table)));
+        Ok(WriteReply::Table(Box::new(facts)))
+    }
+
     fn about(&self, error: MeshError) -> MeshError {
         error.of_source(self.source.spec.name.clone())
     }
@@ -188,6 +206,9 @@ impl Connector for FilesConnector {
         if let WriteStep::EraseMemories(erasure) = &request.step {
             let deleted = self.memories.as_ref().ok_or_else(refuse_writing)?.erase(erasure).await;
             return Ok(WriteReply::Changed { deleted: deleted.map_err(|error| self.about(error))? });
+        }
+        if let WriteStep::Table(step) = request.step {
+            return self.take_table_step(&request.table, step, rows).await.map_err(|error| self.about(error));
         }
         if let WriteStep::Change(change) = request.step {
             let deleted = self.memories.as_ref().ok_or_else(refuse_writing)?.apply_change(change).await;

@@ -16,7 +16,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, Result,
     schema::TableSchema,
     state::SourceSpec,
-    versions::{AsOf, FileRow, FileStatus},
+    versions::{AsOf, FileRow, FileStatus, WrittenVersion},
 };
 use parking_lot::Mutex;
 
@@ -31,10 +31,13 @@ use crate::{
     store::{Place, Store},
     table::{Table, Version, Wanted, describe_table},
     web::Account,
+    writing::WrittenTables,
 };
 
 /// Tables that are described at a time.
 const DESCRIBED_MAX: usize = 4;
+/// Most tables that statements write whose versions are kept.
+const WRITTEN_MAX: usize = 256;
 /// Bytes of a source's rows in `system.files`. Those of files that are read are left out first.
 const REPORT_BYTES_MAX: usize = 32 << 20;
 
@@ -57,6 +60,9 @@ pub(crate) struct Source {
     units: Mutex<BTreeMap<TableKey, Unit>>,
     /// The last readable version of each table. Policies keep fitting its columns while a file is damaged.
     readable: Mutex<BTreeMap<TableKey, Arc<Table>>>,
+    /// The logs of the tables that statements write, by their folders.
+    written_lakes: Mutex<BTreeMap<String, Arc<dyn Lake>>>,
+    written: WrittenTables,
     pub sessions: Sessions,
 }
 
@@ -80,7 +86,17 @@ impl Source {
         let units = Default::default();
         let readable = Default::default();
         let sessions = Sessions::new(context.memory.clone());
-        Ok(Self { spec: spec.clone(), options, context, catalog, units, readable, sessions })
+        Ok(Self {
+            spec: spec.clone(),
+            options,
+            context,
+            catalog,
+            units,
+            readable,
+            written_lakes: Default::default(),
+            written: Default::default(),
+            sessions,
+        })
     }
 
     /// Also takes up keys that have been rotated in their files.
@@ -93,6 +109,27 @@ impl Source {
             Some(catalog) => catalog.ping().await,
             None => self.context.store.ping().await,
         }
+    }
+
+    /// Finds a version of a table that statements write.
+    pub(crate) async fn find_written(&self, wanted: &WrittenVersion, as_of: Option<AsOf>) -> Result<Version> {
+        let path = WrittenTables::locate(&self.context, &wanted.folder)?;
+        let known = self.written_lakes.lock().get(&path).cloned();
+        let lake = match known {
+            Some(lake) => lake,
+            None => {
+                let place = Arc::new(self.context.store.find_place().await?);
+                let lake = lakes::open(&self.context, &place, Format::Delta, &path);
+                let mut lakes = self.written_lakes.lock();
+                if lakes.len() >= WRITTEN_MAX {
+                    lakes.pop_first();
+                }
+                lakes.entry(path).or_insert(lake).clone()
+            }
+        };
+        let lake = &lake;
+        let find = |wanted: Wanted| async move { lake.find_version(&wanted).await };
+        self.written.find_version(&self.context, wanted, as_of, find).await
     }
 
     /// Lists everything again. Also returns what is skipped.
@@ -209,6 +246,10 @@ impl TableSet for Source {
     async fn find_version(&self, key: &TableKey, version: Option<String>) -> Result<Version> {
         let (schema, name) = key;
         let (name, as_of) = AsOf::split_name(name);
+        let written = version.as_deref().filter(|_| self.context.settings.retention.is_some());
+        if let Some(written) = written.and_then(WrittenVersion::parse) {
+            return self.find_written(&written, as_of).await;
+        }
         let key = (schema.clone(), name.to_owned());
         let wanted = version.map(Wanted::Pinned).or(as_of.map(Wanted::Past)).unwrap_or(Wanted::Latest);
         for is_last in [false, true] {
@@ -240,6 +281,7 @@ impl TableSet for Source {
     /// Forgets the versions of lake tables, so that they are built again from the current state of their files.
     fn forget_versions(&self) {
         self.units.lock().retain(|_, unit| matches!(unit, Unit::Folder(_)));
+        self.written_lakes.lock().clear();
     }
 
     fn get_sessions(&self) -> &Sessions {

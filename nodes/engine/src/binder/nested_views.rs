@@ -13,7 +13,7 @@ use datafusion::{
     common::{Result, TableReference, internal_err},
     logical_expr::LogicalPlanBuilder,
 };
-use greylag_ports::planner::{Catalog, NestedView};
+use greylag_ports::planner::{Catalog, NestedView, name_nested_view};
 use greylag_protocol::{ErrorCode, MeshError, filter::RowFilter, obligation::TableObligation, step::StepTimes};
 
 use super::{
@@ -27,7 +27,7 @@ use crate::{
         governed::{GovernedTable, MaskedColumns, seal},
         view_zone::ViewZone,
     },
-    catalog::find_view_name,
+    catalog::resolve,
     error::{external, mesh_error},
     sql::statement::find_query,
 };
@@ -39,9 +39,9 @@ impl Binder<'_> {
         relation: RelationId,
         reference: &TableReference,
     ) -> Result<Option<QueryResult>> {
-        let Some(view) = find_view_name(reference).and_then(|name| self.context.catalog.views.get(name)) else {
-            return Ok(None);
-        };
+        let catalog = self.context.catalog;
+        let name = (!catalog.views.is_empty()).then(|| resolve(catalog, reference).ok()).flatten();
+        let Some(view) = name.and_then(|found| catalog.find_view(&found.name())) else { return Ok(None) };
         let name = &view.described.table;
         if !self.context.grant.covers(name) {
             return internal_err!("the decision about this statement does not cover `{name}`");
@@ -61,8 +61,9 @@ impl Binder<'_> {
 
     fn bind_view_query(&mut self, view: &NestedView, obligation: Option<&TableObligation>) -> Result<QueryResult> {
         let mut shared = self.context.grant.shared_views().iter();
-        let grant =
-            shared.find(|(name, _)| *name == view.described.table.table).map_or(self.context.grant, |(_, grant)| grant);
+        let grant = shared
+            .find(|(name, _)| *name == name_nested_view(&view.described.table))
+            .map_or(self.context.grant, |(_, grant)| grant);
         let catalog = Catalog { views: view.query.catalog.views.clone(), ..self.context.catalog.clone() };
         let context = self.context.enter_view(&catalog, grant);
         let Some(query) = find_query(&*view.query.statement) else { return internal_err!("a view has no query") };

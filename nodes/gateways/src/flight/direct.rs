@@ -2,7 +2,7 @@
 //! return a ticket and its columns; the result begins with the columns anyway.
 
 use greylag_client::wire::GATEWAYS_HEADER;
-use greylag_protocol::{Result, statement::Session};
+use greylag_protocol::{ErrorCode, MeshError, Result, sql::writes::is_write, statement::Session};
 use tonic::{Response, metadata::MetadataMap};
 
 use super::{
@@ -27,6 +27,11 @@ pub(super) async fn run(
             Some(question) => sql = question,
             None => return gateway.set(&session, &setting, results::nothing()),
         }
+    }
+    if follows(headers) && is_write(&sql) {
+        let message =
+            "a client that repeats lost calls can write only with a ticket; upgrade it, or call GetFlightInfo first";
+        return Err(MeshError::new(ErrorCode::ReadOnly, message));
     }
     let learns = session.options.resumable && follows(headers);
     let ticket = Ticket::new(Purpose::Statement, &session.principal, &sql, session.options.clone(), now_unix_ms());

@@ -23,6 +23,7 @@ use arrow_flight::{
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use greylag_client::status::to_status;
+use greylag_protocol::sql::writes::is_write;
 use greylag_protocol::{
     MeshError, Result,
     statement::{Session, SessionOptions, StatementInfo, StatementService},
@@ -44,6 +45,7 @@ use super::{
     results::{self, FlightStream},
     running::Running,
     ticket::{Purpose, Sealer, Ticket},
+    updates,
 };
 use crate::{client_types::result_schema, clock::now_unix_ms, session::Setting};
 
@@ -396,18 +398,28 @@ impl FlightSqlService for Gateway {
 
     async fn do_put_statement_update(
         &self,
-        _command: CommandStatementUpdate,
-        _request: Request<PeekableFlightDataStream>,
+        command: CommandStatementUpdate,
+        request: Request<PeekableFlightDataStream>,
     ) -> Answer<i64> {
-        read_only("an update")
+        if command.transaction_id.is_some() || !is_write(&command.query) {
+            return read_only("this update");
+        }
+        or_status(updates::run(self.service.as_ref(), &session(&request)?, &command.query, None).await)
     }
 
     async fn do_put_prepared_statement_update(
         &self,
-        _command: CommandPreparedStatementUpdate,
-        _request: Request<PeekableFlightDataStream>,
+        command: CommandPreparedStatementUpdate,
+        request: Request<PeekableFlightDataStream>,
     ) -> Answer<i64> {
-        read_only("an update")
+        let session = session(&request)?;
+        let ticket = or_status(self.prepared(&command.prepared_statement_handle, &session))?;
+        if !is_write(&ticket.sql) {
+            return read_only("this update");
+        }
+        let bound = or_status(parameters::receive_if_any(request.into_inner()).await)?.or(ticket.parameters);
+        let values = or_status(bound.as_ref().map(parameters::read).transpose())?;
+        or_status(updates::run(self.service.as_ref(), &session, &ticket.sql, values).await)
     }
 
     async fn do_put_statement_ingest(

@@ -1,4 +1,4 @@
-//! Replies to `GetSqlInfo` and `GetXdbcTypeInfo`: fixed facts about the gateway, the same for every caller.
+//! Replies to `GetSqlInfo` and `GetXdbcTypeInfo`: facts about the gateway, the same for every caller.
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use arrow_flight::{
@@ -14,20 +14,20 @@ use greylag_protocol::{MeshError, Result};
 /// The Arrow version that the gateway is built with.
 const ARROW_VERSION: &str = "59";
 
-fn server() -> Result<SqlInfoData> {
+fn server(accepts_writes: bool) -> Result<SqlInfoData> {
     let mut info = SqlInfoDataBuilder::new();
     info.append(SqlInfo::FlightSqlServerName, "Greylag");
     info.append(SqlInfo::FlightSqlServerVersion, env!("CARGO_PKG_VERSION"));
     info.append(SqlInfo::FlightSqlServerArrowVersion, ARROW_VERSION);
-    info.append(SqlInfo::FlightSqlServerReadOnly, true);
+    info.append(SqlInfo::FlightSqlServerReadOnly, !accepts_writes);
     info.append(SqlInfo::FlightSqlServerSql, true);
     info.append(SqlInfo::FlightSqlServerSubstrait, false);
     info.append(SqlInfo::FlightSqlServerTransaction, SqlSupportedTransaction::None as i32);
     info.append(SqlInfo::FlightSqlServerCancel, true);
     info.append(SqlInfo::FlightSqlServerBulkIngestion, false);
     info.append(SqlInfo::SqlDdlCatalog, false);
-    info.append(SqlInfo::SqlDdlSchema, false);
-    info.append(SqlInfo::SqlDdlTable, false);
+    info.append(SqlInfo::SqlDdlSchema, accepts_writes);
+    info.append(SqlInfo::SqlDdlTable, accepts_writes);
     info.append(SqlInfo::SqlIdentifierCase, SqlSupportedCaseSensitivity::SqlCaseSensitivityLowercase as i32);
     info.append(SqlInfo::SqlIdentifierQuoteChar, "\"");
     info.append(
@@ -44,8 +44,8 @@ fn server() -> Result<SqlInfoData> {
     info.build().map_err(cannot_build)
 }
 
-pub(super) fn sql_info(command: CommandGetSqlInfo) -> Result<RecordBatch> {
-    command.into_builder(&server()?).build().map_err(cannot_build)
+pub(super) fn sql_info(command: CommandGetSqlInfo, accepts_writes: bool) -> Result<RecordBatch> {
+    command.into_builder(&server(accepts_writes)?).build().map_err(cannot_build)
 }
 
 pub(super) fn sql_info_schema() -> SchemaRef {

@@ -43,9 +43,12 @@ pub(super) fn schema_message(schema: &Schema) -> Result<Bytes> {
     message.map(|m| m.0).map_err(|e| MeshError::internal(format!("a schema could not be encoded: {e}")))
 }
 
-/// GL1006 for calls that would modify data.
+/// GL1006 for the calls that modify data in another way than by one writing statement.
 pub(super) fn read_only<T>(what: &str) -> Answer<T> {
-    Err(to_status(&MeshError::new(ErrorCode::ReadOnly, format!("{what} is not supported: the gateway is read-only"))))
+    Err(to_status(&MeshError::new(
+        ErrorCode::ReadOnly,
+        format!("{what} is not supported: Flight SQL writes only by single statements"),
+    )))
 }
 
 /// Decodes a Flight SQL command. GL1005 for anything else.

@@ -126,7 +126,7 @@ pub(super) async fn answer(
             types.append(TABLE);
             types.build().map_err(cannot_build)
         }
-        Question::SqlInfo(command) => info::sql_info(command),
+        Question::SqlInfo(command) => info::sql_info(command, service.accepts_writes()),
         Question::TypeInfo(command) => info::type_info(command),
         Question::PrimaryKeys(command) => keys::primary_keys(service, session, &command).await,
         Question::ForeignKeys(ends) => keys::list_foreign_keys(service, session, &ends).await,

@@ -5,8 +5,8 @@
 //! streams rows. State that a client has to send back later (`ticket`) is sealed and complete in itself: the gateway
 //! keeps no state between calls. `web` offers the same service as gRPC-Web.
 //!
-//! Not here: connections and their limits (`listener`), authentication (`identity`), TLS itself (`tls`), updates,
-//! ingest, transactions, Substrait.
+//! Not here: connections and their limits (`listener`), authentication (`identity`), TLS itself (`tls`), ingest,
+//! transactions, Substrait.
 
 mod actions;
 mod authenticate;
@@ -27,6 +27,7 @@ mod results;
 mod running;
 mod sessions;
 pub mod ticket;
+mod updates;
 pub mod web;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};

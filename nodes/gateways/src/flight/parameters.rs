@@ -17,6 +17,19 @@ pub(super) type Bound = (Vec<u8>, Vec<u8>);
 
 /// Receives the values. GL1007 unless the upload is exactly one row.
 pub(super) async fn receive(upload: impl Stream<Item = Result<FlightData, Status>>) -> Result<Bound> {
+    let bound = receive_upload(upload).await?.ok_or_else(|| MeshError::invalid_parameters("no values are bound"))?;
+    check_one_row(bound)
+}
+
+/// The same for an update, whose upload has no batch or no columns if the statement has no placeholders.
+pub(super) async fn receive_if_any(upload: impl Stream<Item = Result<FlightData, Status>>) -> Result<Option<Bound>> {
+    match receive_upload(upload).await? {
+        Some(bound) if read(&bound)?.num_columns() > 0 => check_one_row(bound).map(Some),
+        _ => Ok(None),
+    }
+}
+
+async fn receive_upload(upload: impl Stream<Item = Result<FlightData, Status>>) -> Result<Option<Bound>> {
     let mut upload = std::pin::pin!(upload);
     let (mut schema, mut batch, mut bytes): (_, Option<Vec<u8>>, _) = (None, None, 0);
     while let Some(data) = upload.next().await {
@@ -37,17 +50,18 @@ pub(super) async fn receive(upload: impl Stream<Item = Result<FlightData, Status
             (Some(_), Some(_)) => return Err(MeshError::invalid_parameters("bound values must be a single batch")),
         }
     }
-    let (Some(schema), Some(batch)) = (schema, batch) else {
-        return Err(MeshError::invalid_parameters("no values are bound"));
-    };
-    let row = read(&(schema.clone(), batch.clone()))?;
+    Ok(schema.zip(batch))
+}
+
+fn check_one_row(bound: Bound) -> Result<Bound> {
+    let row = read(&bound)?;
     if row.num_rows() != 1 {
         return Err(MeshError::invalid_parameters(format!(
             "{} rows of values are bound, but exactly one is required",
             row.num_rows()
         )));
     }
-    Ok((schema, batch))
+    Ok(bound)
 }
 
 /// Decodes the bound row. Its columns are named `$1`, `$2`, ... in order, whatever the client called them.

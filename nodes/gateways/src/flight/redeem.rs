@@ -55,7 +55,9 @@ impl Gateway {
         resume: ResumePoint,
     ) -> Result<Response<FlightStream>> {
         let trace = session.options.trace.or(ticket.options.trace);
-        session.options = SessionOptions { resume, trace, ..ticket.options.clone() };
+        // A client may redeem the ticket of a statement again, at any gateway. That of a prepared one runs anew each time.
+        let write_id = (ticket.purpose == Purpose::Statement).then_some(ticket.nonce);
+        session.options = SessionOptions { resume, trace, write_id, ..ticket.options.clone() };
         let kept = match ticket.purpose {
             Purpose::Job => jobs::results(self, &session, &ticket).await?,
             _ => None,

@@ -105,7 +105,8 @@ impl Backend {
                 let message = format!("database `{unknown}` does not exist: connect to `{DATABASE}`");
                 return Err(MeshError::new(ErrorCode::UnknownSource, message).into());
             }
-            let (settings, key) = (Settings::of(parameters, &principal)?, keys.issue()?);
+            let (mut settings, key) = (Settings::of(parameters, &principal)?, keys.issue()?);
+            settings.accepts_writes = front.service.accepts_writes();
             wire.put(&Authentication::Ok)?;
             for (name, value) in settings.reported() {
                 wire.put(&ParameterStatus::new(name, value))?;
@@ -137,6 +138,8 @@ impl Backend {
         if let Err(Fault::Error(error) | Fault::Fatal(error)) = self.serve().await {
             startup::refuse(&mut self.wire, &error).await;
         }
+        self.state.lock().workspace.clear();
+        self.release_writes();
     }
 
     async fn serve(&mut self) -> Result<(), Fault> {
@@ -208,7 +211,12 @@ impl Backend {
     /// Tells the client that the next statement can come.
     async fn ready(&mut self) -> Result<(), Fault> {
         if self.transaction == Transaction::None {
+            match self.commit_writes().await {
+                Err(Fault::Error(error)) => self.fail(&error, None)?,
+                other => other?,
+            }
             self.state.lock().end_transaction(true);
+            self.release_writes();
         }
         let news = self.state.lock().take_news();
         for (name, value) in news {
@@ -277,6 +285,9 @@ impl Backend {
     async fn statement(&mut self, command: &Command, ending: &Ending) -> Result<(), Fault> {
         self.transaction.check(command)?;
         let stop = self.begin_statement();
+        if let Some((sql, parameters)) = self.find_write(command, None, &stop).await? {
+            return self.write(&sql, parameters, &stop).await;
+        }
         match command {
             Command::Query(_) | Command::Execute { .. } => {
                 let mut rows = self.start_command(command, None, None, &stop).await?;
@@ -322,9 +333,11 @@ impl Backend {
             front::choose_principal(service, GATEWAY, principal, user.as_deref(), &choice, Some(&self.client)).await?;
         let transaction = WeakTransaction(self.repeatable.as_ref().map(Arc::downgrade).unwrap_or_default());
         let connection = WeakConnection(Some(Arc::downgrade(&self.state) as _));
+        let workspace = self.state.lock().workspace.clone();
         let settings = &self.state.lock().current;
-        let options =
-            |_: &Principal| Ok(SessionOptions { described, transaction, connection, ..settings.options.clone() });
+        let options = |_: &Principal| {
+            Ok(SessionOptions { described, transaction, connection, workspace, ..settings.options.clone() })
+        };
         let session = front::session(GATEWAY, principal, need, choice, options, Some(&self.client))?;
         self.state.key.assign_owner(&session.principal);
         Ok(session)
@@ -425,6 +438,7 @@ impl Backend {
         parameters: Option<RecordBatch>,
         stop: &Stop,
     ) -> Result<(), Fault> {
+        self.set_access_mode(ending)?;
         match command {
             Command::Copy { query, format } => return self.copy(query, CopyWriter(format), stop).await,
             Command::Declare { cursor, query, hold, binary } => {
@@ -444,6 +458,9 @@ impl Backend {
             Command::DiscardAll => {
                 self.state.lock().set("role", None, false)?;
                 self.state.lock().reset();
+                if self.transaction == Transaction::None && !self.state.lock().workspace.has_news() {
+                    self.state.lock().workspace.clear();
+                }
                 self.prepared.clear();
                 self.portals.clear();
             }
@@ -469,7 +486,13 @@ impl Backend {
                 self.portals.retain(|_, portal| portal.hold);
                 self.repeatable = (ending.chains && self.repeatable.is_some()).then(Arc::default);
                 let is_committed = *command == Command::Commit && self.transaction != Transaction::Failed;
+                if is_committed {
+                    // A commit that fails ends its transaction too.
+                    self.commit_writes().await.inspect_err(|_| self.abort_transaction())?;
+                }
+                let stays_read_only = ending.chains && self.state.lock().current.is_read_only();
                 self.state.lock().end_transaction(is_committed);
+                self.set_access_mode(&Ending { is_read_only: stays_read_only.then_some(true), ..Ending::default() })?;
             }
             _ => {}
         }
@@ -478,6 +501,11 @@ impl Backend {
             self.transaction = Transaction::Open;
         }
         self.wire.put(&CommandComplete::new(tag.to_owned()))
+    }
+
+    fn abort_transaction(&mut self) {
+        self.transaction = Transaction::None;
+        self.repeatable = None;
     }
 
     async fn change_setting(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<(), Fault> {

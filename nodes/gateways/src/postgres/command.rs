@@ -3,7 +3,7 @@
 
 use greylag_protocol::{
     Result,
-    sql::{Command, Handler, Tokens, USER_SETTINGS},
+    sql::{Command, Handler, Tokens, USER_SETTINGS, writes::is_write},
 };
 
 /// PostgreSQL cuts longer names too.
@@ -11,6 +11,9 @@ const NAME_CHARACTERS_MAX: usize = 63;
 
 /// A command of the connection, or a [`Command::Query`] for the coordinator.
 pub(super) fn parse_command(sql: &str) -> Result<Command> {
+    if is_write(sql) {
+        return Ok(Command::Query(sql.to_owned()));
+    }
     Ok(Command::parse(sql, Handler::Connection)?.unwrap_or_else(|| Command::Query(sql.to_owned())))
 }
 
@@ -20,6 +23,10 @@ pub(super) struct Ending {
     pub(super) savepoint: String,
     /// Whether it ends with `AND CHAIN`, and so begins the next transaction.
     pub(super) chains: bool,
+    /// Whether it has `READ ONLY` or `READ WRITE` among its modes, and which.
+    pub(super) is_read_only: Option<bool>,
+    /// Whether these modes are for later transactions, as in `SET SESSION CHARACTERISTICS`.
+    pub(super) is_default: bool,
 }
 
 impl Ending {
@@ -27,11 +34,17 @@ impl Ending {
         match command {
             Command::Savepoint | Command::Release | Command::RollbackTo => {
                 let name = list_words(sql).last().unwrap_or_default();
-                Self { savepoint: name.chars().take(NAME_CHARACTERS_MAX).collect(), chains: false }
+                Self { savepoint: name.chars().take(NAME_CHARACTERS_MAX).collect(), ..Self::default() }
             }
             Command::Commit | Command::Rollback => {
                 let chains = list_words(sql).skip_while(|word| word != "and").eq(["and", "chain"]);
                 Self { chains, ..Self::default() }
+            }
+            Command::Begin(_) | Command::SetIsolation(_) | Command::Nothing(_) | Command::Set { .. } => {
+                let words: Vec<String> = list_words(sql).collect();
+                let has_mode = |mode: &str| words.windows(2).any(|pair| pair == ["read", mode]);
+                let is_read_only = (has_mode("only") || has_mode("write")).then(|| has_mode("only"));
+                Self { is_read_only, is_default: words.iter().any(|word| word == "characteristics"), ..Self::default() }
             }
             _ => Self::default(),
         }

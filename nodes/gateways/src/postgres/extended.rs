@@ -12,6 +12,8 @@ use pgwire::messages::{
     response::{CommandComplete, EmptyQueryResponse},
 };
 
+use greylag_protocol::sql::writes::is_write;
+
 use super::{
     backend::Backend,
     command::{Ending, get_tag},
@@ -184,7 +186,7 @@ impl Backend {
             Some(Command::Query(sql)) => {
                 let Description { parameters, schema, query } = self.described(sql, given).await?;
                 prepared.parameters = parameters;
-                prepared.columns = Some(columns(&schema));
+                prepared.columns = (!is_write(sql)).then(|| columns(&schema));
                 prepared.described = Mutex::new(query);
             }
             Some(Command::Declare { query, .. }) if query.contains('$') => {
@@ -265,6 +267,13 @@ impl Backend {
         let prepared = portal.prepared.clone();
         let Some(command) = &prepared.command else { return self.wire.put(&EmptyQueryResponse::new()) };
         self.transaction.check(command)?;
+        if !portal.started
+            && let Some((sql, parameters)) = self.find_write(command, portal.parameters.as_ref(), &stop).await?
+        {
+            // A portal that is executed again must not write again.
+            self.cursor(&name)?.started = true;
+            return self.write(&sql, parameters, &stop).await;
+        }
         match command {
             Command::Query(_) | Command::Execute { .. } if !portal.started => {
                 let described = prepared.described.lock().take();

@@ -27,6 +27,7 @@ mod startup;
 mod state;
 mod transaction;
 mod wire;
+mod writes;
 
 use std::sync::Arc;
 

@@ -3,7 +3,11 @@
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
-use greylag_protocol::{MeshError, QueryId, postgres::ColumnType, sql::Command};
+use greylag_protocol::{
+    MeshError, QueryId,
+    postgres::ColumnType,
+    sql::{Command, writes::is_write},
+};
 
 use super::{
     backend::Backend,
@@ -45,11 +49,40 @@ impl Backend {
         described: Option<QueryId>,
         stop: &Stop,
     ) -> Result<Rows, Fault> {
-        let (name, arguments) = match command {
-            Command::Query(sql) => return self.start(sql, parameters, described, stop).await,
-            Command::Execute { name, arguments } => (name, arguments),
-            _ => return Err(MeshError::internal("a command was started as a query").into()),
-        };
+        match command {
+            Command::Query(sql) => self.start(sql, parameters, described, stop).await,
+            Command::Execute { name, arguments } => {
+                let (sql, values) = self.bind_arguments(name, arguments, stop).await?;
+                self.start(&sql, values, None, stop).await
+            }
+            _ => Err(MeshError::internal("a command was started as a query").into()),
+        }
+    }
+
+    /// Returns the text and the values of a command, if it writes.
+    pub(super) async fn find_write(
+        &mut self,
+        command: &Command,
+        parameters: Option<&RecordBatch>,
+        stop: &Stop,
+    ) -> Result<Option<(String, Option<RecordBatch>)>, Fault> {
+        let writes = |command: &Command| matches!(command, Command::Query(sql) if is_write(sql));
+        match command {
+            Command::Query(sql) if writes(command) => Ok(Some((sql.clone(), parameters.cloned()))),
+            Command::Execute { name, arguments } if self.find_prepared(name)?.command.as_ref().is_some_and(writes) => {
+                self.bind_arguments(name, arguments, stop).await.map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the text of a prepared statement, and the values of the arguments of `EXECUTE`.
+    async fn bind_arguments(
+        &mut self,
+        name: &str,
+        arguments: &[String],
+        stop: &Stop,
+    ) -> Result<(String, Option<RecordBatch>), Fault> {
         let prepared = self.find_prepared(name)?;
         let Some(Command::Query(sql)) = &prepared.command else {
             return Err(MeshError::unsupported("EXECUTE supports only queries").into());
@@ -67,7 +100,7 @@ impl Backend {
                     .await?,
             ),
         };
-        self.start(sql, values, None, stop).await
+        Ok((sql.clone(), values))
     }
 
     async fn compute_row(&mut self, sql: &str, types: &[u32], stop: &Stop) -> Result<RecordBatch, Fault> {

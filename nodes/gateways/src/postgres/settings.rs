@@ -36,6 +36,9 @@ const REPORTED: [&str; 13] = [
     "standard_conforming_strings",
     "TimeZone",
 ];
+/// The settings that keep a session, and one transaction, from writing.
+pub(super) const DEFAULT_READ_ONLY: &str = "default_transaction_read_only";
+pub(super) const READ_ONLY: &str = "transaction_read_only";
 /// Values longer than this are refused, bytes.
 const VALUE_BYTES_MAX: usize = 4 << 10;
 /// Settings that one connection can have.
@@ -51,6 +54,8 @@ pub(super) struct Settings {
     /// The person as whom a tool runs its statements.
     user: Option<String>,
     pub(super) is_user_refused: bool,
+    /// Whether the mesh has a writable source. Otherwise every transaction is read-only.
+    pub(super) accepts_writes: bool,
 }
 
 /// The settings to which a rollback returns.
@@ -114,7 +119,15 @@ impl Settings {
                 let message = format!("`{name}` = `{value}`: only `{}`", self.get(name)?);
                 return Err(MeshError::unsupported(format!("{message} is supported")));
             }
-            if !["application_name", "extra_float_digits", "client_min_messages", DEFAULT_ISOLATION].contains(&name) {
+            let kept = [
+                "application_name",
+                "extra_float_digits",
+                "client_min_messages",
+                DEFAULT_ISOLATION,
+                DEFAULT_READ_ONLY,
+                READ_ONLY,
+            ];
+            if !kept.contains(&name) {
                 return Ok(());
             }
         }
@@ -178,7 +191,10 @@ impl Settings {
     pub(super) fn list_changed(&self) -> Vec<(String, String)> {
         let timeout = ("statement_timeout".to_owned(), self.get("statement_timeout").unwrap_or_default());
         let role = self.user.clone().map(|user| ("role".to_owned(), user));
-        self.changed.clone().into_iter().chain([timeout]).chain(role).collect()
+        let mut changed = self.changed.clone();
+        changed
+            .extend([DEFAULT_READ_ONLY, READ_ONLY].map(|name| (name.to_owned(), self.get(name).unwrap_or_default())));
+        changed.into_iter().chain([timeout]).chain(role).collect()
     }
 
     /// The value of a setting. GL6002 for an unknown one.
@@ -191,6 +207,10 @@ impl Settings {
             ("role" | "greylag.user", None) => return Ok("none".to_owned()),
             _ => {}
         }
+        if name == DEFAULT_READ_ONLY || name == READ_ONLY {
+            let is_on = if name == READ_ONLY { self.is_read_only() } else { self.find_switch(name) == Some(true) };
+            return Ok(if is_on || !self.accepts_writes { "on" } else { "off" }.to_owned());
+        }
         let name = name_option(name);
         if let Some(changed) = self.changed.get(name) {
             return Ok(changed.clone());
@@ -200,6 +220,22 @@ impl Settings {
         }
         let known = SETTINGS.iter().find(|(known, _)| *known == name);
         known.map(|(_, value)| (*value).to_owned()).ok_or_else(|| unknown(name))
+    }
+
+    /// Whether the client has asked for a transaction that cannot write.
+    pub(super) fn is_read_only(&self) -> bool {
+        self.find_switch(READ_ONLY).or_else(|| self.find_switch(DEFAULT_READ_ONLY)).unwrap_or(false)
+    }
+
+    /// Forgets the mode of the transaction that has ended.
+    pub(super) fn end_mode(&mut self) {
+        self.changed.remove(READ_ONLY);
+    }
+
+    /// A value that does not clearly switch a setting off switches it on.
+    fn find_switch(&self, name: &str) -> Option<bool> {
+        let value = self.changed.get(name)?.trim_matches('\'').to_lowercase();
+        Some(!["off", "false", "no", "0"].contains(&value.as_str()))
     }
 
     pub(super) fn get_default_isolation(&self) -> Isolation {

@@ -1,8 +1,11 @@
 //! The part of a connection that its statements see and change too, through `set_config` and the like.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
-use greylag_protocol::{MeshError, Result, connection::ClientConnection, principal::Principal, sql::USER_SETTINGS};
+use greylag_protocol::{
+    MeshError, Result, connection::ClientConnection, principal::Principal, sql::USER_SETTINGS, state::Changes,
+    workspace::Workspace,
+};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{
@@ -28,6 +31,8 @@ pub(super) struct Scopes {
     former: Option<Restorable>,
     /// The savepoints of this transaction, the newest last.
     savepoints: VecDeque<Savepoint>,
+    /// What the transaction has written, and the connection's temporary tables.
+    pub(super) workspace: Workspace,
     /// What the client has been told. `None`: nothing has changed since.
     told: Option<Vec<(String, String)>>,
 }
@@ -37,6 +42,7 @@ struct Savepoint {
     name: String,
     current: Restorable,
     lasting: Restorable,
+    written: Arc<Changes>,
 }
 
 impl ConnectionState {
@@ -48,6 +54,7 @@ impl ConnectionState {
                 lasting: None,
                 former: None,
                 savepoints: VecDeque::new(),
+                workspace: Workspace::open(Arc::default()),
                 told: None,
             }),
         }
@@ -86,11 +93,14 @@ impl Scopes {
     /// Also after statements that were in no transaction.
     pub(super) fn end_transaction(&mut self, is_committed: bool) {
         self.savepoints.clear();
+        // What was committed has left the workspace before.
+        self.workspace.roll_back();
         let Some(former) = self.former.take() else { return };
         self.told.get_or_insert_with(|| self.current.reported().collect());
         if let Some(lasting) = self.lasting.take() {
             self.current = lasting;
         }
+        self.current.end_mode();
         if !is_committed {
             self.current.restore(former);
         }
@@ -113,7 +123,12 @@ impl Scopes {
             self.savepoints.pop_front();
         }
         let lasting = self.lasting.as_ref().unwrap_or(&self.current).save();
-        self.savepoints.push_back(Savepoint { name: name.to_owned(), current: self.current.save(), lasting });
+        self.savepoints.push_back(Savepoint {
+            name: name.to_owned(),
+            current: self.current.save(),
+            lasting,
+            written: self.workspace.get_changes(),
+        });
     }
 
     pub(super) fn release_savepoint(&mut self, name: &str) {
@@ -122,17 +137,18 @@ impl Scopes {
         }
     }
 
-    /// GL6002 for an unknown savepoint, unless the transaction has changed no setting.
+    /// GL6002 for an unknown savepoint, unless the transaction has changed nothing.
     pub(super) fn return_to_savepoint(&mut self, name: &str) -> Result<()> {
         let Some(position) = self.find_savepoint(name) else {
             let unknown =
                 MeshError::invalid_resource(format!("savepoint `{name}` is not among the last {SAVEPOINTS_MAX}"));
-            return if self.former.is_some() { Err(unknown) } else { Ok(()) };
+            return if self.former.is_some() || self.workspace.has_news() { Err(unknown) } else { Ok(()) };
         };
         self.prepare_change();
         self.savepoints.truncate(position + 1);
         let saved = self.savepoints[position].clone();
         self.current.restore(saved.current);
+        self.workspace.set_changes(saved.written);
         if let Some(lasting) = &mut self.lasting {
             lasting.restore(saved.lasting);
         }

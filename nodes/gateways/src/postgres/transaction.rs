@@ -1,5 +1,5 @@
-//! The transaction that a client believes to be in. Everything is read-only, so there is nothing to commit: it decides
-//! when cursors and snapshots end, and that nothing runs after an error until the client has noticed it.
+//! The transaction that a client believes to be in. It decides when writes are committed, when cursors and
+//! snapshots end, and that nothing runs after an error until the client has noticed it.
 
 use greylag_protocol::{ErrorCode, MeshError, Result, sql::Command};
 use pgwire::messages::response::TransactionStatus;

@@ -4,7 +4,7 @@ use arrow::array::RecordBatch;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     dialect::StatementDialect,
-    sql::{Command, Handler},
+    sql::{Command, Handler, writes::is_write},
     statement::Session,
 };
 use serde::Deserialize;
@@ -50,7 +50,7 @@ impl Statement {
     /// Session, text and parameters. GL1006 for a command: a model can be talked into anything by the data that it
     /// reads.
     pub(super) fn check(self, session: &Session) -> Result<(Session, String, Option<RecordBatch>)> {
-        if let Some(Command::Admin(_)) = Command::parse(&self.sql, Handler::Coordinator)? {
+        if is_write(&self.sql) || matches!(Command::parse(&self.sql, Handler::Coordinator)?, Some(Command::Admin(_))) {
             return Err(MeshError::new(ErrorCode::ReadOnly, "tools run only queries, whatever their caller's rights"));
         }
         let mut session = session.clone();

@@ -265,6 +265,9 @@ impl PolicyEngine {
         if policy.is_about_impersonation() {
             return validate_policy(policy, vocabulary::build_impersonation_schema(&self.declared)?).map(|()| 0);
         }
+        if policy.is_about_writing() {
+            return validate_policy(policy, vocabulary::build_writing_schema(&self.declared)?).map(|()| 0);
+        }
         let mut reached = 0;
         let stored =
             self.tables.values().filter(|rules| rules.facts.name.is_view()).filter_map(|rules| rules.parent.as_deref());

@@ -65,6 +65,7 @@ mod targets;
 mod views;
 mod vocabulary;
 mod why;
+mod writing;
 
 pub use cache::{DECISION_BYTES_MAX, DECISIONS_MAX, DecisionCache, DecisionKey};
 pub use catalog::{Catalog, ColumnFacts, TableFacts, Tagging, ValueKind};
@@ -78,3 +79,4 @@ pub use stored::{Mode, POLICY_BYTES_MAX, POLICY_DEPTH_MAX, Policy, parse_policie
 pub use targets::{AbsentTarget, Targets};
 pub use views::{describe_stored_view, describe_view, may_be_named};
 pub use vocabulary::{DeclaredAttributes, action_name, is_built_in};
+pub use writing::{WriteRules, WriteTarget};

@@ -191,6 +191,16 @@ impl Policy {
                 "`impersonate` goes with a `User` as the resource, and without other actions, `@tables` and `@mask`";
             return if is_plain && is_alone && is_about_users { Ok(()) } else { Err(why.into()) };
         }
+        if self.is_about_writing() {
+            let is_alone = !Target::ALL.into_iter().any(|target| self.admits_action(target));
+            let is_about_places = self.find_resource_type().is_none_or(|name| name == "Table" || name == "Schema");
+            let why = "actions that write go with a `Table` or `Schema` as the resource, and without other actions and `@mask`";
+            return if is_alone && is_about_places && self.mask.is_none() && self.columns.is_none() {
+                Ok(())
+            } else {
+                Err(why.into())
+            };
+        }
         if self.is_about_management() {
             let why = "`Managed` goes with the action `manage`, and without `@tables`, `@mask` and `@columns`";
             return if is_plain && self.admits_action(Target::ManageMesh) { Ok(()) } else { Err(why.into()) };
@@ -263,7 +273,16 @@ impl Policy {
 
     /// Whether its scope names the action `impersonate`.
     pub fn is_about_impersonation(&self) -> bool {
-        let is_it = |action: &EntityUid| action.id().unescaped() == vocabulary::IMPERSONATE;
+        self.names_action(|name| name == vocabulary::IMPERSONATE)
+    }
+
+    /// Whether its scope names an action that writes.
+    pub fn is_about_writing(&self) -> bool {
+        self.names_action(vocabulary::is_writing)
+    }
+
+    pub(super) fn names_action(&self, is_sought: impl Fn(&str) -> bool) -> bool {
+        let is_it = |action: &EntityUid| is_sought(action.id().unescaped());
         match self.cedar.action_constraint() {
             ActionConstraint::Any => false,
             ActionConstraint::In(actions) => actions.iter().any(is_it),

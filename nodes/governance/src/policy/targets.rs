@@ -53,6 +53,10 @@ impl<'a> Targets<'a> {
 
     /// A forbid needs all of its targets. A permit that `reaches_tables` is harmless without the others.
     pub fn list_absent(&self, policy: &Policy, reaches_tables: bool) -> Vec<AbsentTarget> {
+        // A policy about writing names tables before they are created.
+        if policy.is_about_writing() {
+            return Vec::new();
+        }
         let owner = self.state.find_owner(&ResourceId::Policy(policy.id.clone()));
         let confined_to = owner.filter(|owner| policy.check_confined(owner).is_ok());
         Self { listed: self.listed.clone(), confined_to, ..*self }.collect_absent(policy, reaches_tables)

@@ -20,6 +20,7 @@ use greylag_protocol::{
     messages::control::{Action, TableName},
     name,
     principal::{Principal, PrincipalKind},
+    sql::writes::WriteAction,
     state::AttributeKind,
 };
 use serde_json::{Map, Value, json};
@@ -88,6 +89,9 @@ pub const MANAGED: &str = "Managed";
 
 /// The action of a tool that runs statements as a `User`.
 pub const IMPERSONATE: &str = "impersonate";
+
+/// Group of the actions that change a writable source.
+pub const WRITE: &str = "write";
 
 /// The attribute of principals that names who has assigned their id. A declared attribute of this name replaces it.
 pub const ISSUER: &str = "issuer";
@@ -214,22 +218,31 @@ pub fn resource_uid(target: Target, table: &TableName, column: Option<&str>) -> 
 /// The Cedar schema for checking policies about this table; `None`: about the mesh itself. That one has no actions on
 /// rows, columns and tables, so that policies about them are not checked against a schema without columns.
 pub fn schema(table: Option<&TableFacts>, declared: &DeclaredAttributes) -> Result<Schema> {
-    build_schema(table, if table.is_some() { "Table" } else { "Mesh" }, "manage", declared)
+    build_schema(table, &[if table.is_some() { "Table" } else { "Mesh" }], &["manage"], declared)
 }
 
 pub fn build_management_schema(declared: &DeclaredAttributes) -> Result<Schema> {
-    build_schema(None, MANAGED, "manage", declared)
+    build_schema(None, &[MANAGED], &["manage"], declared)
 }
 
 pub fn build_impersonation_schema(declared: &DeclaredAttributes) -> Result<Schema> {
-    build_schema(None, "User", IMPERSONATE, declared)
+    build_schema(None, &["User"], &[IMPERSONATE], declared)
 }
 
-/// Besides the actions that read, a schema has `other_action`, on resources of `other_type`.
+pub fn build_writing_schema(declared: &DeclaredAttributes) -> Result<Schema> {
+    build_schema(None, &["Table", "Schema"], &WriteAction::ALL.map(WriteAction::as_str), declared)
+}
+
+/// Whether this is the name of an action that writes, or of their group.
+pub fn is_writing(action: &str) -> bool {
+    action == WRITE || WriteAction::ALL.iter().any(|known| known.as_str() == action)
+}
+
+/// Besides the actions that read, a schema has `other_actions`, on resources of `other_types`.
 fn build_schema(
     table: Option<&TableFacts>,
-    other_type: &str,
-    other_action: &str,
+    other_types: &[&str],
+    other_actions: &[&str],
     declared: &DeclaredAttributes,
 ) -> Result<Schema> {
     let mut row = Map::new();
@@ -257,19 +270,23 @@ fn build_schema(
         types[principal_type(kind)] = principal_schema(declared);
     }
     let principals = json!(["User", "Agent", "Machine"]);
-    let action = |of_read: bool, resources: &[&str]| {
-        let groups = if of_read { json!([{ "id": READ }]) } else { json!([]) };
+    let action = |group: Option<&str>, resources: &[&str]| {
+        let groups: Vec<Value> = group.iter().map(|group| json!({ "id": group })).collect();
         let applies = json!({ "principalTypes": principals, "resourceTypes": resources, "context": context_type() });
         json!({ "memberOf": groups, "appliesTo": applies })
     };
     let of_table = |resources: &'static [&'static str]| if table.is_some() { resources } else { &[] };
-    let actions = json!({
+    let mut actions = json!({
         READ: {},
-        "select": action(true, of_table(&["Row", "Column"])),
-        "describe": action(true, of_table(&["Table", "Column"])),
-        "explain": action(true, of_table(&["Table"])),
-        other_action: action(false, &[other_type]),
+        "select": action(Some(READ), of_table(&["Row", "Column"])),
+        "describe": action(Some(READ), of_table(&["Table", "Column"])),
+        "explain": action(Some(READ), of_table(&["Table"])),
     });
+    for name in other_actions {
+        let group = is_writing(name).then_some(WRITE);
+        group.into_iter().for_each(|group| actions[group] = json!({}));
+        actions[*name] = action(group, other_types);
+    }
     Schema::from_json_value(json!({ "": { "entityTypes": types, "actions": actions } })).map_err(|e| {
         let name = table.map_or_else(|| "the mesh".to_owned(), |table| format!("table `{}`", table.name));
         MeshError::new(ErrorCode::InvalidPolicy, format!("{name} cannot be described to Cedar: {e}"))

@@ -20,7 +20,7 @@ use greylag_protocol::{
     memories::{Erasure, Reassignment},
     messages::{
         authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*,
-        observed::RepeatedTask, relay::*, write::*,
+        observed::RepeatedTask, relay::*, table_step::*, write::*,
     },
     obligation::{ColumnMask, DateUnit, HiddenColumn, Mask, MaskRule, MaskSalt, Notice, NoticeMode, TableObligation},
     owner::Owner,
@@ -306,8 +306,13 @@ enums! {
     JobState { Running, Done, Failed(0) }
     EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request }, Probe { spec, owner }, ListPrivileges { source, epoch, role }, RecallSchema { source, version, epoch } }
     EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0), Privileges(0), Recalled { schema, read_at } }
-    WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0), Reassign(0), Expire { published }, EraseMemories(0) }
-    WriteReply { Version(0), Staged(0), Done, Changed { deleted }, Reassigned { memories }, Unchanged, Expired { next_in_ms } }
+    WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0), Reassign(0), Expire { published }, EraseMemories(0), Table(0) }
+    WriteReply { Version(0), Staged(0), Done, Changed { deleted }, Reassigned { memories }, Unchanged, Expired { next_in_ms }, Table(0) }
+    TableStep { Create { columns, partition_by }, Describe { run, name }, Edit { base, kind, columns }, Apply { staged, run }, Revert { staged, run }, Compact { run }, Expire { run }, Erase, Export { path, format, columns } }
+    EditKind { Append, Replace, Redefine(0), Delete, Change }
+    ExportFormat { Parquet, Csv { delimiter, null, header, quote } }
+    WriteCommand { Draft { folder, source, expires_unix_ms }, Release { folders }, Forget { folder }, Begin { id, changes, tag, now_unix_ms }, Abandon { id, failure }, Finish { id, run, rows, now_unix_ms } }
+    Reader { Everybody, Role(0), Group(0), User(0) } + non_exhaustive
     LookBack { Milliseconds(0), Count(0) } + non_exhaustive
     RunCommand { Request { after, extent }, Claim { after, claims, node, now_unix_ms }, End { claims, run, published }, Fire { run, after, mark, checked_unix_ms, firings }, Deliver { id }, Withdraw { run } }
     Condition { Rows { sql }, Similar { text, threshold } }
@@ -349,7 +354,7 @@ enums! {
         ReportSourceHealth { node, source, version, reached, now_unix_ms }, ResetBackoff { node, source, tries },
         RotateAuthority { ca_certificate, rotation }, Certified { node, authority }, EndRotation { former_ca },
         Register { name, op, request }, Govern(0), Quota(0), ReportIdleRoles { node, roles },
-        ReportRelease { node, release }, RaiseLevel { to }, AddRole { role, desired }, Run { subject, command },
+        ReportRelease { node, release }, RaiseLevel { to }, AddRole { role, desired }, Run { subject, command }, Write(0),
         ApplyResources { put, delete, by, now_unix_ms }, SealSecret { source, version, option, secret },
         ShareSecret { node, source, option, id, wrapped_keys },
     }
@@ -474,7 +479,7 @@ structs! {
     Candidate { mesh_name, expect, uuid, name, address, labels, gateway, outbound_only, knows }
     Enrolment { mesh, node, certificate, ca_certificate, authority, members, rotation, epoch }
     Authority { ca_key, bearer_key }
-    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules, organisations, triggers, outboxes, sealed, pools }
+    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules, organisations, triggers, outboxes, sealed, pools, written }
     Pool { name, labels, running_statements_max, queue_statements_max, memory_bytes_max, query_memory_bytes_max, cpu, rules } = (Pool::default())
     PoolRule { organisation, role, agent, rows_min, bytes_min, order } = (PoolRule::default())
     CpuLimit { ms_max, period_ms } = (CpuLimit::new(0, 0))
@@ -498,6 +503,18 @@ structs! {
     WriteRequest { writer, table, step }
     Staging { run, base, fingerprint, columns, growing, keeps_below, merge }
     Merge { key, checks_key, partition_by, watermark, has_nulls } = (Merge::default())
+    TableFacts { name, rows, received, described } = (TableFacts::default())
+    Written { revision, relations, schemas, folders, pending, recent, last_run } = (Written::default())
+    Relation { name, owner, readers, columns, query, storage, stamp } = (Relation::new(Roll::roll(&mut Dice::new(0)), Roll::roll(&mut Dice::new(0)), Schema::empty().into()))
+    RelationQuery { text, tables } = (RelationQuery::default())
+    Storage { folder, type_names, partition_by, rules } = (Storage::default())
+    ColumnRules { is_required, length, default } = (ColumnRules::default())
+    WrittenSchema { source, name, is_bare } = (WrittenSchema::default())
+    Folder { source, run, rows, expires_unix_ms } = (Folder::default())
+    Changes { seen, relations, schemas, edits } = (Changes::default())
+    FolderEdit { staged, base_run, began_unix_ms, has_read, rows } = (FolderEdit::default())
+    PendingCommit { id, run, changes, tag, began_unix_ms, failure } = (PendingCommit::default())
+    EndedCommit { id, tag, ended_unix_ms, failure } = (EndedCommit::default())
     Erasure { id, organisation } = (Erasure::default())
     Metadata { descriptions, terms, dashboards }
     Description { name, text, owner, terms }
@@ -562,7 +579,7 @@ structs! {
     Source { spec, version }
     Grant { id, public_key, uses_left, expires_unix_ms, allowed }
     JoinTokenInfo { id, uses_left, expires_unix_ms, allowed }
-    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, stage_output, dialect, repair, partial_results, skips_cache, wide_decimals, trace, resume, described } + own_versions + transaction + connection + written_by
+    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, stage_output, dialect, repair, partial_results, skips_cache, wide_decimals, trace, resume, described } + own_versions + workspace + write_id + transaction + connection + written_by
     Turns { count, first_us, interval_ns }
     TraceParent { trace, span, is_sampled }
     MeshOverview { node, leader, members }

@@ -26,7 +26,7 @@ use crate::{
     coordinator::{
         circuits::Condition,
         edges::{candidates, list_workers, serves_pool},
-        query::{partial, prepared::Prepared, run::RunInputs, state::Query},
+        query::{partial, pins::reads_written, prepared::Prepared, run::RunInputs, state::Query},
         replay_buffer::{
             ReplayBuffer,
             check::Verified,
@@ -57,8 +57,8 @@ pub(in crate::coordinator::query) async fn run_elsewhere(inputs: RunInputs<'_>) 
     if restarts.run() > 1 || query.moved.is_some() || pins.transaction.is_some() {
         return None;
     }
-    // The other coordinator would not know of versions that only this session has.
-    if !query.session.options.own_versions.is_empty() {
+    // The other coordinator would not know of versions that only this session has, and might lack the latest commits.
+    if !query.session.options.own_versions.is_empty() || reads_written(query, &prepared.references) {
         return None;
     }
     // Some system tables show what only this node knows.

@@ -20,7 +20,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, Result,
     decimal::UNCONSTRAINED,
     duration::DAY_MICROS,
-    messages::write::{NUMERIC, TEXT_TYPES, TYPE_MARK, choose_stored_field, find_length_limit},
+    messages::write::{LENGTH_MARK, NUMERIC, TEXT_TYPES, TYPE_MARK, choose_stored_field, find_length_limit},
 };
 
 use super::errors::report_encoding_failure;
@@ -35,6 +35,18 @@ const DIGITS_MIN: u32 = 16;
 pub(super) fn choose_columns(given: &Schema) -> Result<SchemaRef> {
     let fields = given.fields().iter().map(|field| choose_stored_field(field));
     Ok(Arc::new(Schema::new(fields.collect::<Result<Vec<_>>>()?)))
+}
+
+/// Does the same for the columns of `CREATE TABLE`, which keep `NOT NULL` and their longest text.
+pub(super) fn declare_columns(given: &Schema) -> Result<SchemaRef> {
+    let mut fields = Vec::new();
+    for field in given.fields() {
+        let mut stored = choose_stored_field(field)?.with_nullable(field.is_nullable());
+        let length = field.metadata().get_key_value(LENGTH_MARK);
+        stored.metadata_mut().extend(length.map(|(key, value)| (key.clone(), value.clone())));
+        fields.push(stored);
+    }
+    Ok(Arc::new(Schema::new(fields)))
 }
 
 /// Returns the columns of any Delta table as statements see them, and the meaning of each.

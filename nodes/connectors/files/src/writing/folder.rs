@@ -128,12 +128,16 @@ fn write_and_sync(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Makes the name of a new file durable. A commit may have created the log's folder and the table's folder too, so it
-/// syncs three folders: those two and the source's.
+/// syncs those two, and the two above them.
 fn sync_folders(file: &Path) -> io::Result<()> {
     let is_commit = file.parent().is_some_and(|folder| folder.ends_with(LOG_FOLDER));
-    let folder_count = if is_commit { 3 } else { 1 };
+    let folder_count = if is_commit { 4 } else { 1 };
     for folder in file.ancestors().skip(1).take(folder_count) {
-        File::open(folder)?.sync_all()?;
+        match File::open(folder) {
+            // The folder above the source's need not be readable.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
+            opened => opened?.sync_all()?,
+        }
     }
     Ok(())
 }

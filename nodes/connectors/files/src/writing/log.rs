@@ -178,6 +178,23 @@ impl TableLog {
         run.map(i64::unsigned_abs).ok_or_else(|| self.refuse_foreign())
     }
 
+    /// Returns the number and the run of the latest version that no run after this one has touched.
+    pub(super) async fn find_last_of_run(&self, run: u64) -> Result<(u64, u64)> {
+        let kernel_log = self.open_kernel_log()?;
+        let this = self.clone();
+        blocking(move || {
+            let mut snapshot = kernel_log.open_snapshot(&Wanted::Latest)?;
+            loop {
+                let own_run = this.read_run(&kernel_log, &snapshot)?;
+                if own_run <= run {
+                    return Ok((snapshot.version(), own_run));
+                }
+                snapshot = kernel_log.open_snapshot(&Wanted::Past(AsOf::Version(snapshot.version() as i64 - 1)))?;
+            }
+        })
+        .await
+    }
+
     /// Reads the run, the definition and the files of a snapshot. The kernel blocks while it does so.
     fn describe_snapshot(&self, kernel_log: &Log, snapshot: SnapshotRef) -> Result<TableVersion> {
         let run = self.read_run(kernel_log, &snapshot)?;

@@ -40,6 +40,18 @@ pub(super) struct Manifest {
     /// See `StoredVersion::only_grew`.
     #[serde(default)]
     pub only_grew: bool,
+    /// It is set in place of `actions` if statements have staged the version.
+    #[serde(default)]
+    pub edits: Option<FileEdits>,
+}
+
+/// How the statements of a transaction have changed the files of their base.
+#[derive(Serialize, Deserialize)]
+pub(super) struct FileEdits {
+    pub removed: Vec<DataFile>,
+    pub added: Vec<DataFile>,
+    /// The columns of the base. The manifest has other ones after `ALTER TABLE`.
+    pub former_columns: WireSchema,
 }
 
 impl Manifest {

@@ -1,9 +1,11 @@
-//! Writes the Delta tables of materialized views and of memories. Each table is one folder of a writable source.
+//! Writes the Delta tables of materialized views, of statements and of memories. Each table is one folder of a writable source.
 //!
 //! | module | does |
 //! |---|---|
 //! | `steps` | answers the write requests for the table of a materialized view |
 //! | `stage`, `manifest` | merge a run's rows with the stored ones, and describe the version that they would make |
+//! | `table_steps`, `edit`, `table_versions` | answer the requests for a table that statements write, stage their rows, and find its versions |
+//! | `export` | writes the file of `COPY .. TO` |
 //! | `memories`, `segments` | commit changes of memories, in files that each have one owner |
 //! | `compact` | merges small files |
 //! | `clean` | checkpoints the log, and deletes what no kept version needs |
@@ -26,7 +28,9 @@ mod columns;
 mod compact;
 mod data_file;
 mod definition;
+mod edit;
 mod errors;
+mod export;
 mod features;
 mod file_writer;
 mod folder;
@@ -41,6 +45,8 @@ mod segments;
 mod stage;
 mod statistics;
 mod steps;
+mod table_steps;
+mod table_versions;
 
 pub(crate) use self::{
     columns::restore_columns,
@@ -48,4 +54,6 @@ pub(crate) use self::{
     memories::{MemoryTable, check_privacy},
     names::find_run,
     steps::take_step,
+    table_steps::take_table_step,
+    table_versions::WrittenTables,
 };

@@ -8,6 +8,8 @@
 //! | `run-RUN-RANDOM.json` | the manifest of those rows |
 //! | `run-RUN-OWNER-RANDOM.parquet` | a segment of memories |
 
+use greylag_protocol::{MeshError, Result};
+
 pub(super) const LOG_FOLDER: &str = "_delta_log";
 pub(super) const COMMIT_SUFFIX: &str = ".json";
 pub(super) const CHECKPOINT_SUFFIX: &str = ".checkpoint.parquet";
@@ -29,4 +31,10 @@ pub(super) fn name_commit(number: u64) -> String {
 /// Returns a new name for staged rows. The names of their files begin with it.
 pub(super) fn name_staged(run: u64) -> String {
     format!("run-{run}-{:016x}", rand::random::<u64>())
+}
+pub(super) fn check_folder_name(name: &str) -> Result<()> {
+    if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        return Err(MeshError::source_refused("the name of a written table has only letters, digits and `_`"));
+    }
+    Ok(())
 }

@@ -144,6 +144,7 @@ impl<'a> Stager<'a> {
             // The watermark never falls, even if the rows that had it are gone from the source.
             watermark: new.greatest.max(self.merge.watermark),
             only_grew,
+            edits: None,
         };
         manifest.write(&self.log.folder, self.name).await?;
         Ok(WriteReply::Staged(self.name.to_owned()))

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use greylag_ports::edge::refuse_writing;
 use greylag_protocol::{
-    MeshError, Result,
+    Result,
     messages::write::{WriteReply, WriteRequest, WriteStep},
     schema::WireSchema,
     state::StoredVersion,
@@ -20,7 +20,7 @@ use super::{
     folder::TableFolder,
     log::{TableLog, TableVersion},
     manifest::Manifest,
-    names::find_run,
+    names::{check_folder_name, find_run},
     stage::stage_rows,
 };
 use crate::{Context, store::join_path};
@@ -55,17 +55,17 @@ pub(crate) async fn take_step(context: &Arc<Context>, request: WriteRequest, row
             }
             Ok(WriteReply::Done)
         }
-        // `MemoryTable` applies changes of memories.
-        WriteStep::Change(_) | WriteStep::Reassign(_) | WriteStep::EraseMemories(_) => Ok(WriteReply::Done),
+        // The connector passes these to other modules.
+        WriteStep::Change(_) | WriteStep::Reassign(_) | WriteStep::EraseMemories(_) | WriteStep::Table(_) => {
+            Ok(WriteReply::Done)
+        }
     }
 }
 
 fn open_log(context: &Arc<Context>, request: &WriteRequest) -> Result<TableLog> {
     let WriteRequest { writer, table, .. } = request;
     let retention = context.settings.retention.ok_or_else(refuse_writing)?;
-    if table.is_empty() || !table.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
-        return Err(MeshError::source_refused("the name of a written table has only letters, digits and `_`"));
-    }
+    check_folder_name(table)?;
     let folder = TableFolder { context: context.clone(), path: join_path(context.store.get_path(), table) };
     Ok(TableLog { folder, application: format!("greylag/{writer}"), retention, has_one_writer: true })
 }
@@ -82,6 +82,7 @@ async fn take_step_without_table(log: &TableLog, step: WriteStep) -> Result<Writ
         WriteStep::Expire { .. } => Ok(WriteReply::Expired { next_in_ms: None }),
         WriteStep::Discard(_)
         | WriteStep::EraseMemories(_)
+        | WriteStep::Table(_)
         | WriteStep::Clean { .. }
         | WriteStep::Erase { .. }
         | WriteStep::Change(_)
