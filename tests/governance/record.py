@@ -43,6 +43,13 @@ def record(mesh):
         mesh.run("seal", "shop", "url", stdin=SEALED_URL)
     if level >= 13:
         mesh.apply(*POOLS)
+    if level >= 14:
+        mesh.rows("CREATE TABLE marts.written AS SELECT * FROM hr.pay")
+        mesh.rows("UPDATE marts.written SET amount = 0 WHERE id = 1")
+        mesh.rows("CREATE VIEW marts.written_total AS SELECT sum(amount) FROM marts.written")
+        settings = "TIME ZONE 'Asia/Tokyo' INCREMENTAL BY id LOOK BACK 1 UNIQUE KEY (id) PARTITION BY (id)"
+        mesh.rows(f"CREATE MATERIALIZED VIEW merged {settings} AS SELECT * FROM hr.pay")
+        mesh.await_rows("SELECT count(*) FROM marts.merged", [(2,)])
     mesh.nodes["a"].stop()
     (mesh.folder / "keys.json").write_text(json.dumps(keys))
     with tarfile.open(FIXTURES / f"level-{level}.tar.xz", "x:xz") as archive:

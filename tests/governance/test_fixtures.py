@@ -1,4 +1,4 @@
-"""Data directories that earlier builds have written, at the protocol levels that added to access control or brought pools."""
+"""Data directories that earlier builds have written, at the protocol levels that added to what a mesh stores."""
 
 import json
 import subprocess
@@ -10,7 +10,7 @@ from processes import wait_for
 from record import FIXTURES, SEALED_URL
 
 
-@pytest.mark.parametrize("level", [10, 11, 13])
+@pytest.mark.parametrize("level", [10, 11, 13, 14])
 def test_users_sharing_and_secrets_are_kept(single, level):
     archive = FIXTURES / f"level-{level}.tar.xz"
     subprocess.run(["tar", "-xf", archive, "--exclude=admin.token"], cwd=single.folder, check=True)
@@ -27,6 +27,12 @@ def test_users_sharing_and_secrets_are_kept(single, level):
         assert single.rows(limits) == [("all", 3, None, 3_600_000), ("all.owners", None, 1 << 28, None)]
         used = "SELECT DISTINCT pool FROM system.queries WHERE principal LIKE '%owner'"
         assert single.rows(used) == [("all.owners",)]
+    if level >= 14:
+        single.rows("INSERT INTO marts.written VALUES (3, 1)")
+        assert single.rows("SELECT * FROM marts.written_total") == [(33,)]
+        single.rows("REFRESH MATERIALIZED VIEW merged")
+        settings = "SELECT time_zone, unique_key, version FROM system.materialized_views WHERE name = 'merged'"
+        assert single.rows(settings) == [("Asia/Tokyo", "id", 1)]
     if level < 11:
         # The node's key is older than sealing, and must open a secret too.
         single.apply(source("shop", "postgres", url="sealed"))

@@ -13,7 +13,7 @@ from places import Disk
 from stored_views import declare_marts, renew_database
 
 SOURCES = [
-    {"name": "db", "schema": "db.lakes", "tables": [{"name": "sales"}]},
+    {"name": "db", "schema": "db", "tables": [{"name": "sales"}]},
     {"name": "files", "schema": "files", "tables": [{"name": "goals"}]},
 ]
 TESTS = [
@@ -47,7 +47,9 @@ FILES = {
 def run_dbt(project, *words):
     program = [Path(sys.executable).with_name("dbt"), *words, "--profiles-dir", ".", "--no-use-colors"]
     variables = os.environ | {"DO_NOT_TRACK": "1"}
-    done = subprocess.run(program, cwd=project, env=variables, capture_output=True, text=True, timeout=STATEMENT_SECONDS)
+    done = subprocess.run(
+        program, cwd=project, env=variables, capture_output=True, text=True, timeout=STATEMENT_SECONDS, check=False
+    )
     assert done.returncode == 0, done.stdout + done.stderr
 
 

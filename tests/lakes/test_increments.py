@@ -9,6 +9,7 @@ import pyarrow
 import pytest
 from deltalake import DeltaTable, write_deltalake
 
+from places import Disk
 from processes import wait_for
 from stored_views import await_run, create, declare_marts, declare_shop, read_delta, renew_database
 
@@ -91,6 +92,7 @@ def test_a_query_whose_old_rows_depend_on_new_ones_is_not_incremental(mesh, shop
         "SELECT id, total / (SELECT sum(total) FROM shop.orders) AS share FROM shop.orders",
         "SELECT id FROM shop.orders ORDER BY total LIMIT 2",
         "SELECT count(*) AS id FROM shop.orders",
+        "SELECT id, count(*) FROM (SELECT max(id) AS id FROM shop.orders GROUP BY region) AS latest GROUP BY id",
         "SELECT a.id FROM shop.orders a JOIN shop.orders b ON a.region = b.region",
         "SELECT id FROM shop.orders WHERE day > current_date - 7",
     ]:
@@ -126,7 +128,9 @@ def test_a_view_has_one_time_zone_for_all_readers(mesh, events, marts):
         session.execute("SET TIME ZONE 'Asia/Tokyo'")
         session.execute(f"CREATE MATERIALIZED VIEW v REFRESH AT '06:00' INCREMENTAL BY day AS {query}")
     assert await_run(mesh, "v") is None
-    expected = [(1, date(2026, 3, 2), datetime(2026, 3, 1, 15, tzinfo=UTC), 8, datetime(2026, 4, 1, 23, 30, tzinfo=UTC))]
+    expected = [
+        (1, date(2026, 3, 2), datetime(2026, 3, 1, 15, tzinfo=UTC), 8, datetime(2026, 4, 1, 23, 30, tzinfo=UTC))
+    ]
     mesh.apply("north.cedar", NORTH_ONLY)
     try:
         for token in (None, mesh.issue_token("northern")):
@@ -140,7 +144,9 @@ def test_a_view_has_one_time_zone_for_all_readers(mesh, events, marts):
 @pytest.mark.parametrize("column", ["at::date", "date_trunc('day', at)"])
 def test_an_increment_of_a_truncated_time_reads_only_new_rows_and_commits_only_news(mesh, events, marts, column):
     events.execute("INSERT INTO lakes.events SELECT n, 'x', 1, 0, '2020-01-01' FROM generate_series(10, 500) AS n")
-    create(mesh, "v", f"TIME ZONE 'Europe/Madrid' INCREMENTAL BY day AS SELECT id, {column} AS day FROM db.lakes.events")
+    create(
+        mesh, "v", f"TIME ZONE 'Europe/Madrid' INCREMENTAL BY day AS SELECT id, {column} AS day FROM db.lakes.events"
+    )
     files = sorted(marts.rglob("*"))
     refresh(mesh, "v")
     assert mesh.count_sent_rows("db") <= 2
@@ -203,7 +209,18 @@ def test_small_files_are_merged_and_replaced_ones_are_deleted_without_a_further_
             shop("INSERT INTO orders (id) SELECT max(id) + 1 FROM orders")
             refresh(mesh, "v")
         assert len(DeltaTable(marts / "v").file_uris()) < 10
-        wait_for("the cleaning", lambda: len(list(marts.glob("v/*.parquet"))) == len(DeltaTable(marts / "v").file_uris()))
+        wait_for(
+            "the cleaning", lambda: len(list(marts.glob("v/*.parquet"))) == len(DeltaTable(marts / "v").file_uris())
+        )
         next(marts.glob("v/*.parquet")).unlink()
         refresh(mesh, "v")
         assert read_delta(marts / "v") == [(n,) for n in range(1, 16)]
+
+
+def test_a_view_can_be_created_over_a_file_that_nobody_has_read(mesh, tmp_path):
+    (tmp_path / "old.csv").write_text("n\n1\n")
+    with mesh.declare(Disk(tmp_path).source("inbox", "files", "")):
+        (tmp_path / "new.csv").write_text("n\n2\n")
+        mesh.rows("CREATE VIEW greylag.views.fresh (renamed) AS SELECT n FROM inbox.new")
+        assert mesh.rows("SELECT renamed FROM fresh") == [(2,)]
+        mesh.rows("DROP VIEW fresh")

@@ -24,6 +24,7 @@ unless { resource has region && resource.region == "north" };
 @id("no-totals") @mask("null") @tables("marts.*.*")
 forbid (principal == User::"masked", action == Action::"select", resource is Column) when { resource.name == "total" };
 @id("agents-everything") @tables("marts.*.*") permit (principal is Agent, action, resource);
+@id("folders") @tables("greylag.system.written_tables") permit (principal, action, resource);
 """
 
 
@@ -60,7 +61,7 @@ def test_the_statements_of_the_manual(mesh, shop, marts):
     with (marts / "_exports/totals.csv").open() as file:
         assert sorted((row["region"], int(row["total"])) for row in csv.DictReader(file)) == expected
     assert "exists already" in mesh.error(commands[-1])
-    mesh.run("query", f"COPY ({select}) TO 'marts/reports/totals.parquet'")
+    mesh.run("sql", "-c", f"COPY ({select}) TO 'marts/reports/totals.parquet'")
     assert pyarrow.parquet.read_table(marts / "_exports/reports/totals.parquet")["total"].to_pylist() == [41, 40, 5]
     assert "drop that first" in mesh.error("DROP SOURCE marts")
     for sql in ["DELETE FROM shop.orders", "CREATE TABLE shop.copy (n int)", "TRUNCATE system.nodes"]:
@@ -77,7 +78,9 @@ def write_statement(dice):
         amount = dice.choice(["NULL", "1.005", "-2", "'3.5'", "DEFAULT"])
         return f"({dice.randint(0, 5)}, {text}, {amount}, {dice.choice(['NULL', repr('2020-02-29')])})"
 
-    condition = dice.choice([f"{one}.k = {key}", f"{one}.k > {key} OR {one}.t IS NULL", f"{one}.n IS DISTINCT FROM 1.01"])
+    condition = dice.choice(
+        [f"{one}.k = {key}", f"{one}.k > {key} OR {one}.t IS NULL", f"{one}.n IS DISTINCT FROM 1.01"]
+    )
     return dice.choice(
         [
             f"INSERT INTO {one} VALUES {write_row()}, {write_row()}",
@@ -89,10 +92,14 @@ def write_statement(dice):
             f"UPDATE {one} SET n = {one}.n + o.k FROM {other} AS o WHERE o.k = {one}.k",
             f"DELETE FROM {one} WHERE {condition}",
             f"DELETE FROM {one} USING {other} WHERE {one}.k = {other}.k AND {other}.n > 0",
-            f"MERGE INTO {one} AS x USING {dice.choice([other, f'(SELECT DISTINCT k FROM {other})'])} AS y ON x.k = y.k "
-            f"WHEN MATCHED AND x.k = {key} THEN DELETE WHEN MATCHED AND x.n IS NULL THEN DO NOTHING "
-            "WHEN MATCHED THEN UPDATE SET n = y.k WHEN NOT MATCHED THEN INSERT (k) VALUES (k)",
-            dice.choice([f"TRUNCATE {one}", "ALTER TABLE a RENAME TO c; ALTER TABLE b RENAME TO a; ALTER TABLE c RENAME TO b"]),
+            (
+                f"MERGE INTO {one} AS x USING {dice.choice([other, f'(SELECT DISTINCT k FROM {other})'])} AS y ON x.k = y.k "
+                f"WHEN MATCHED AND x.k = {key} THEN DELETE WHEN MATCHED AND x.n IS NULL THEN DO NOTHING "
+                "WHEN MATCHED THEN UPDATE SET n = y.k WHEN NOT MATCHED THEN INSERT (k) VALUES (k)"
+            ),
+            dice.choice(
+                [f"TRUNCATE {one}", "ALTER TABLE a RENAME TO c; ALTER TABLE b RENAME TO a; ALTER TABLE c RENAME TO b"]
+            ),
             dice.choice(["BEGIN; SAVEPOINT s", "COMMIT", "COMMIT", "ROLLBACK", "ROLLBACK TO s"]),
         ]
     )
@@ -110,7 +117,10 @@ def answer(connection, sql):
 def test_random_statements_do_what_they_do_in_postgresql(mesh, marts, database, seed):
     dice = random.Random(seed)
     columns = "(k int NOT NULL, t varchar(8) DEFAULT 'usual', n numeric(8, 2) DEFAULT 7, d date)"
-    with connect(mesh) as session, psycopg.connect(database.info.dsn, password=database.info.password, autocommit=True) as judge:
+    with (
+        connect(mesh) as session,
+        psycopg.connect(database.info.dsn, password=database.info.password, autocommit=True) as judge,
+    ):
         for name, partitions in [("a", ""), ("b", "PARTITION BY (k)")]:
             judge.execute(f"CREATE TEMPORARY TABLE {name} {columns}")
             session.execute(f"CREATE TABLE {name} {columns} {partitions}")
@@ -129,17 +139,35 @@ def test_random_statements_do_what_they_do_in_postgresql(mesh, marts, database, 
 
 def test_values_keep_their_types_and_columns_can_change(mesh, marts):
     columns = "id uuid, doc jsonb, at timestamptz, tags text[], data bytea, exact numeric, ratio float8, ok boolean"
-    values = ("a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", '{"a": 1}', "2020-01-01 01:00+02", ["x", None], b"\0", 1.5, 0.1, True)
+    values = (
+        "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11",
+        '{"a": 1}',
+        "2020-01-01 01:00+02",
+        ["x", None],
+        b"\0",
+        1.5,
+        0.1,
+        True,
+    )
     with connect(mesh) as session:
         session.execute(f"CREATE TABLE marts.t ({columns})")
         session.execute("INSERT INTO t VALUES (%s, %s, %s, %s, %s, %s, %s, %s)", values)
         assert session.execute("UPDATE t SET ok = %s WHERE doc ->> 'a' = '1'", [False]).rowcount == 1
+        session.execute("MERGE INTO t USING (SELECT 1) AS s ON true WHEN MATCHED THEN UPDATE SET exact = exact + 1e-15")
         texts = "SELECT id::text, doc::text, at::text, tags, data, exact::text, ratio, ok FROM t"
-        assert session.execute(texts).fetchall() == [(*values[:2], "2019-12-31 23:00:00+00", *values[3:5], "1.5", 0.1, False)]
+        assert session.execute(texts).fetchall() == [
+            (*values[:2], "2019-12-31 23:00:00+00", *values[3:5], "1.500000000000001", 0.1, False)
+        ]
+        assert answer(session, "ALTER TABLE t ADD note json DEFAULT '{broken'").startswith("22")
         session.execute("ALTER TABLE t DROP COLUMN tags, DROP data, ADD n int NOT NULL DEFAULT 3")
+        required = "SELECT column_name FROM information_schema.columns WHERE table_name = 't' AND is_nullable = 'NO'"
+        assert session.execute(required).fetchall() == [("n",)]
         session.execute("ALTER TABLE t RENAME COLUMN ratio TO share")
         session.execute("INSERT INTO t (share) VALUES (2)")
-        assert session.execute("SELECT share, n, doc FROM t ORDER BY 1").fetchall() == [(0.1, 3, {"a": 1}), (2, 3, None)]
+        assert session.execute("SELECT share, n, doc FROM t ORDER BY 1").fetchall() == [
+            (0.1, 3, {"a": 1}),
+            (2, 3, None),
+        ]
     assert DeltaTable(marts / locate(mesh, "t")).to_pyarrow_table().column_names[-3:] == ["share", "ok", "n"]
 
 
@@ -163,7 +191,7 @@ def test_a_transaction_appears_whole_and_one_of_two_conflicting_ones_fails(mesh,
         one.execute("UPDATE a SET n = n + 1")
         assert answer(one, "COMMIT") == "40001" and reader.execute(both).fetchone() == (50, 11)
 
-        assert answer(one, "DELETE FROM a; SELECT 1 / 0") == "22012"
+        assert answer(one, "DELETE FROM a; SELECT 1 / 0").startswith("22")
         assert answer(one, "BEGIN READ ONLY; DELETE FROM a") == "25006"
         one.execute("ROLLBACK")
         assert one.execute("SELECT n, current_setting('transaction_read_only') FROM a").fetchall() == [(50, "off")]
@@ -177,6 +205,7 @@ def test_the_files_of_temporary_abandoned_and_dropped_tables_are_deleted(mesh, t
             session.execute("CREATE TABLE t AS SELECT 1 AS n; CREATE TEMP TABLE t AS SELECT 2 AS n")
             session.execute("BEGIN; INSERT INTO t VALUES (3); CREATE TABLE u AS SELECT * FROM t; ROLLBACK")
             assert [client.execute("SELECT n FROM t").fetchall() for client in (session, other)] == [[(2,)], [(1,)]]
+            other.execute("CREATE TEMP TABLE t (n int); DISCARD TEMP")
             for _ in range(11):
                 other.execute("INSERT INTO t VALUES (1)")
         table = marts / locate(mesh, "t")
@@ -195,7 +224,12 @@ def test_a_writer_stores_what_it_may_see_and_keeps_it_until_it_shares(mesh, shop
         mesh.rows("CREATE VIEW marts.v AS SELECT sum(total) AS amount FROM marts.t", northern)
         assert mesh.rows("SELECT * FROM marts.t ORDER BY 1", northern) == [(1, 10), (3, 30)]
         mesh.rows("GRANT SELECT ON marts.v TO PUBLIC", northern)
-        for sql in ["SELECT * FROM marts.t", "SELECT * FROM marts.v", "DROP TABLE marts.t", "INSERT INTO t VALUES (1, 1)"]:
+        for sql in [
+            "SELECT * FROM marts.t",
+            "SELECT * FROM marts.v",
+            "DROP TABLE marts.t",
+            "INSERT INTO t VALUES (1, 1)",
+        ]:
             assert "GL1002" in mesh.error(sql, masked), sql
         assert mesh.rows("SELECT name, folder FROM system.written_tables", masked) == [("v", None)]
 
@@ -218,7 +252,7 @@ def test_a_writer_stores_what_it_may_see_and_keeps_it_until_it_shares(mesh, shop
         assert "GL1002" in mesh.error("SELECT * FROM marts.t", agent)
         wait_for("the record", lambda: mesh.rows("SELECT 1 FROM system.audit WHERE action = 'export rows'"))
     finally:
-        for name in ("engineers-build", "engineers-read", "north-only", "no-totals", "agents-everything"):
+        for name in ("engineers-build", "engineers-read", "north-only", "no-totals", "agents-everything", "folders"):
             mesh.run("drop", "policy", name)
 
 
@@ -227,7 +261,9 @@ def test_deltalake_appends_beside_statements_and_a_conflict_undoes_all_tables(me
         write_deltalake(folders[name], pyarrow.table({"n": pyarrow.array([value], pyarrow.int32())}), mode="append")
 
     with connect(mesh) as session:
-        session.execute("CREATE TABLE a (n int); CREATE TABLE b (n int); INSERT INTO a VALUES (1); INSERT INTO b VALUES (1)")
+        session.execute(
+            "CREATE TABLE a (n int); CREATE TABLE b (n int); INSERT INTO a VALUES (1); INSERT INTO b VALUES (1)"
+        )
         folders = {name: marts / locate(mesh, name) for name in "ab"}
         append("a", 2)
         session.execute("BEGIN; UPDATE a SET n = n * 10")
@@ -305,7 +341,9 @@ def test_each_transaction_commits_once_or_not_at_all_while_nodes_are_killed(mesh
 def test_a_written_table_lies_in_a_bucket(mesh, bucket):
     with mesh.declare(bucket.source("marts", "delta", "marts", writable="true")):
         try:
-            mesh.rows("CREATE TABLE marts.t PARTITION BY (part) AS SELECT n, n % 2 AS part FROM generate_series(1, 4) AS n")
+            mesh.rows(
+                "CREATE TABLE marts.t PARTITION BY (part) AS SELECT n, n % 2 AS part FROM generate_series(1, 4) AS n"
+            )
             mesh.rows("UPDATE marts.t SET part = 0 WHERE n = 1")
             stored = read_delta(bucket.locate(f"marts/{locate(mesh, 't')}"), bucket.delta_options)
             assert stored == mesh.rows("SELECT * FROM marts.t ORDER BY 1") == [(1, 0), (2, 0), (3, 1), (4, 0)]

@@ -36,6 +36,9 @@ pub(super) async fn planned(checker: &QueryChecker, mut views: Views, view: &Vie
         }
         _ => None,
     };
+    if narrowed.is_none() {
+        look_for_tables(checker.clone(), view.sql.clone(), views.clone()).await;
+    }
     let whole = checker.get_catalog();
     let engine = ctx.engine.clone();
     let sql = view.sql.clone();
@@ -89,6 +92,11 @@ async fn check_session_functions(checker: QueryChecker, view: &View, sql: String
             view.name
         ))),
     }
+}
+
+/// Has new files listed, as a statement would that names them. Planning reports whatever is still wrong then.
+async fn look_for_tables(checker: QueryChecker, sql: String, views: Views) {
+    let _ = narrow_catalog(checker, sql, views).await;
 }
 
 /// Returns the part of the catalog that the session may know of, as far as the query needs it.

@@ -50,11 +50,13 @@ pub async fn expire_files(ctx: Arc<NodeCtx>) {
     let mut visits: BTreeMap<TableName, Visit> = BTreeMap::new();
     loop {
         let state = states.borrow_and_update().clone();
-        let is_in_charge = state.live_holders(&Role::Coordinator).first() == Some(&ctx.node);
+        let is_in_charge =
+            state.has_writable_source() && state.live_holders(&Role::Coordinator).first() == Some(&ctx.node);
         let tables = if is_in_charge { list_expiring(&state) } else { Vec::new() };
         let names: BTreeSet<&TableName> = tables.iter().map(|expiring| &expiring.table).collect();
         visits.retain(|table, _| names.contains(table));
-        if tables.is_empty() && states.changed().await.is_err() {
+        // Runs and writes do not raise the epoch, so the coordinator in charge has to look for them.
+        if !is_in_charge && states.changed().await.is_err() {
             return;
         }
         for expiring in &tables {
@@ -65,7 +67,8 @@ pub async fn expire_files(ctx: Arc<NodeCtx>) {
             if visit.published != expiring.published {
                 *visit = Visit { published: expiring.published, due: visit.due.min(now + retention) };
             }
-            if visit.due <= now {
+            // A commit that has waited for its edge for a day still needs its staged files.
+            if visit.due <= now && !state.written.is_locked(&expiring.table.table) {
                 let pause = visit_table(&ctx, expiring).await;
                 visit.due = Instant::now() + pause;
             }

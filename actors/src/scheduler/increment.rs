@@ -70,26 +70,28 @@ pub fn choose_key(columns: &Schema, how: &Materialization, increments: Option<(u
         return Ok(Key { is_declared: !declared.is_empty(), positions: declared });
     };
     let name = columns.field(growing).name();
-    if !declared.is_empty() {
-        if growth.has_window && !declared.contains(&growing) {
-            return refuse(format!(
-                "INCREMENTAL BY `{name}`: a row that its key replaces would change the window functions of old rows"
-            ));
-        }
-        return Ok(Key { positions: declared, is_declared: true });
-    }
-    // A row whose key has the growing column never moves to another value of that column.
-    if growth.keys.iter().any(|key| key.contains(&growing)) {
-        return Ok(Key::default());
-    }
     let is_usable = |key: &&Vec<usize>| !key.is_empty() && key.iter().all(|at| can_identify(columns.field(*at)));
-    match growth.keys.iter().find(is_usable) {
-        Some(key) => Ok(Key { positions: key.clone(), is_declared: false }),
-        None if growth.needs_key => refuse(format!(
+    let key = if !declared.is_empty() {
+        Key { positions: declared, is_declared: true }
+    } else if growth.keys.iter().any(|key| key.contains(&growing)) {
+        // A row whose key has the growing column never moves to another value of that column.
+        Key::default()
+    } else {
+        Key { positions: growth.keys.iter().find(is_usable).cloned().unwrap_or_default(), is_declared: false }
+    };
+    let moves_rows = !key.positions.is_empty() && !key.positions.contains(&growing);
+    if growth.needs_key && !moves_rows {
+        return refuse(format!(
             "INCREMENTAL BY `{name}`: it is the maximum of a group, so the view needs the group's columns as its key"
-        )),
-        None => Ok(Key::default()),
+        ));
     }
+    if growth.has_window && moves_rows {
+        return refuse(format!(
+            "INCREMENTAL BY `{name}`: a row that its key replaces would change the window functions of old rows; if \
+             rows never change, declare a UNIQUE KEY that includes `{name}`"
+        ));
+    }
+    Ok(key)
 }
 
 /// Describes the write of a run. `can_merge` says whether the edge knows more than to replace rows from a value on.

@@ -102,7 +102,7 @@ impl StatementService for Service {
     }
 
     fn accepts_writes(&self) -> bool {
-        writes::has_writable_source(&self.statements.ctx.mesh.state())
+        self.statements.ctx.mesh.state().has_writable_source()
     }
 
     async fn commit_writes(&self, session: &Session) -> Result<()> {

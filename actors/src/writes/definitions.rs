@@ -305,11 +305,18 @@ impl Write<'_> {
     }
 }
 
-/// Gives a relation its storage, and the columns with which the edge describes that.
+/// Gives a relation its storage, and the columns with which the edge describes that. Catalogs show their rules too.
 fn adopt_columns(relation: &mut Relation, mut storage: Storage, facts: TableFacts) -> Result<()> {
     let described = facts.described.ok_or_else(|| MeshError::internal("an edge has not described a table"))?;
-    storage.type_names = described.native.into_iter().map(|native| native.type_name).collect();
-    relation.columns = described.columns;
+    let mut fields = Vec::new();
+    storage.type_names.clear();
+    for (field, native) in described.columns.0.fields().iter().zip(described.native) {
+        let rules = storage.rules.get(field.name());
+        let limited = rules.and_then(|rules| rules.length).map(|length| format!("character varying({length})"));
+        storage.type_names.push(limited.unwrap_or(native.type_name));
+        fields.push(Field::clone(field).with_nullable(!rules.is_some_and(|rules| rules.is_required)));
+    }
+    relation.columns = Schema::new_with_metadata(fields, described.columns.0.metadata().clone()).into();
     relation.storage = Some(storage);
     Ok(())
 }

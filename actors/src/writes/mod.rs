@@ -68,19 +68,15 @@ pub struct Writer {
     rules: Mutex<Option<(Epoch, Arc<WriteRules>)>>,
 }
 
-pub fn has_writable_source(state: &ControlState) -> bool {
-    state.sources.values().any(|source| source.spec.is_writable())
-}
-
-/// Returns whether a statement is one for this module. In a mesh without a writable source, the engine refuses it.
+/// Returns whether a statement is one for this module. Without a writable source it is not, and is refused as no query.
 pub async fn takes(ctx: &NodeCtx, sql: &str) -> bool {
     if sql.len() > SQL_BYTES_MAX || !is_write(sql) {
         return false;
     }
-    if !has_writable_source(&ctx.mesh.state()) {
+    if !ctx.mesh.state().has_writable_source() {
         let _ = timeout(CATCH_UP_MAX, ctx.mesh.catch_up()).await;
     }
-    has_writable_source(&ctx.mesh.state())
+    ctx.mesh.state().has_writable_source()
 }
 
 impl Writer {
@@ -99,8 +95,6 @@ impl Writer {
         if is_alone && let Some(tag) = commit::find_outcome(ctx, id).await? {
             return Ok(tag);
         }
-        // Nothing is begun that could not be recorded.
-        drop(ctx.audit.admit()?);
         let workspace = if is_alone { Workspace::open(Arc::default()) } else { session.options.workspace.clone() };
         let mut attempts = 0;
         let (subject, staged) = loop {

@@ -5,8 +5,9 @@ use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use greylag_protocol::{
+    Result,
     messages::table_step::TableStep,
-    state::{Command, ControlState, Role, WriteCommand},
+    state::{Command, ControlState, Folder, Role, WriteCommand},
 };
 use tokio::time::sleep;
 
@@ -23,13 +24,13 @@ pub async fn keep_tidy(ctx: Arc<NodeCtx>) {
     tokio::join!(repeat(&ctx, finish_commits), repeat(&ctx, delete_folders));
 }
 
-/// Calls `work` once in each tick, for as long as it returns that something is left.
-async fn repeat(ctx: &NodeCtx, work: impl AsyncFn(&NodeCtx, &ControlState) -> bool) {
+/// Calls `work` once in each tick while this node is in charge. Writes do not raise the epoch, so nothing announces them.
+async fn repeat(ctx: &NodeCtx, work: impl AsyncFn(&NodeCtx, &ControlState)) {
     let mut states = ctx.mesh.watch();
     loop {
         let state = states.borrow_and_update().clone();
-        let is_in_charge = state.live_holders(&Role::Coordinator).first() == Some(&ctx.node);
-        if is_in_charge && work(ctx, &state).await {
+        if state.has_writable_source() && state.live_holders(&Role::Coordinator).first() == Some(&ctx.node) {
+            work(ctx, &state).await;
             sleep(TICK).await;
         } else if states.changed().await.is_err() {
             return;
@@ -37,7 +38,7 @@ async fn repeat(ctx: &NodeCtx, work: impl AsyncFn(&NodeCtx, &ControlState) -> bo
     }
 }
 
-async fn finish_commits(ctx: &NodeCtx, state: &ControlState) -> bool {
+async fn finish_commits(ctx: &NodeCtx, state: &ControlState) {
     let now_unix_ms = ctx.environment.clock.unix_ms();
     let late =
         state.written.pending.iter().filter(|pending| now_unix_ms.abs_diff(pending.began_unix_ms) >= PATIENCE_MS);
@@ -45,31 +46,27 @@ async fn finish_commits(ctx: &NodeCtx, state: &ControlState) -> bool {
     for error in join_all(attempts).await.into_iter().filter_map(Result::err) {
         tracing::debug!(%error, "a commit could not be finished");
     }
-    !state.written.pending.is_empty()
 }
 
-async fn delete_folders(ctx: &NodeCtx, state: &ControlState) -> bool {
+async fn delete_folders(ctx: &NodeCtx, state: &ControlState) {
     let now_unix_ms = ctx.environment.clock.unix_ms();
-    let mut has_expiring = false;
     for (name, folder) in &state.written.folders {
-        let Some(expires_unix_ms) = folder.expires_unix_ms else { continue };
-        has_expiring = true;
-        if expires_unix_ms > now_unix_ms || state.written.is_locked(name) {
+        if folder.expires_unix_ms.is_none_or(|expires| expires > now_unix_ms) || state.written.is_locked(name) {
             continue;
         }
-        // A node that was cut off may not know that a table has got the folder.
-        let deleting = async {
-            ctx.mesh.catch_up().await?;
-            let latest = ctx.mesh.state();
-            if latest.written.folders.get(name) == Some(folder) && !latest.written.is_locked(name) {
-                take_step(ctx, &folder.source, name, TableStep::Erase).await?;
-                ctx.mesh.propose(Command::Write(WriteCommand::Forget { folder: name.clone() })).await?;
-            }
-            greylag_protocol::Result::Ok(())
-        };
-        if let Err::<(), greylag_protocol::MeshError>(error) = deleting.await {
+        if let Err(error) = delete_folder(ctx, name, folder).await {
             tracing::debug!(folder = name, %error, "an expired folder could not be deleted");
         }
     }
-    has_expiring
+}
+
+async fn delete_folder(ctx: &NodeCtx, name: &str, folder: &Folder) -> Result<()> {
+    // A node that was cut off may not know that a table has got the folder.
+    ctx.mesh.catch_up().await?;
+    let latest = ctx.mesh.state();
+    if latest.written.folders.get(name) == Some(folder) && !latest.written.is_locked(name) {
+        take_step(ctx, &folder.source, name, TableStep::Erase).await?;
+        ctx.mesh.propose(Command::Write(WriteCommand::Forget { folder: name.to_owned() })).await?;
+    }
+    Ok(())
 }

@@ -80,3 +80,5 @@ pub(crate) mod fixture;
 mod registers_test;
 #[cfg(test)]
 mod sequence_test;
+#[cfg(test)]
+mod written_test;

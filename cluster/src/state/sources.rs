@@ -23,6 +23,9 @@ pub(super) fn apply_source(state: &mut ControlState, spec: &SourceSpec, expect_v
     check_version(&format!("source `{}`", spec.name), version, expect_version)
         .map_err(|error| error.of_source(spec.name.clone()))?;
     check_size(spec)?;
+    if !spec.is_writable() {
+        super::written::check_source_unused(&state.written, spec.name.as_str())?;
+    }
     if known.is_none() && state.sources.len() >= SOURCES_MAX {
         return Err(MeshError::proposal_refused(format!("the mesh is limited to {SOURCES_MAX} sources")));
     }

@@ -175,4 +175,8 @@ impl ControlState {
     pub fn is_writable(&self, source: &str) -> bool {
         self.sources.values().any(|known| known.spec.name.as_str() == source && known.spec.is_writable())
     }
+
+    pub fn has_writable_source(&self) -> bool {
+        self.sources.values().any(|source| source.spec.is_writable())
+    }
 }

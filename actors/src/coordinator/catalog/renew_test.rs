@@ -41,7 +41,14 @@ async fn the_read_of_another_source_does_not_end_the_wait() {
     let (sender, mut requests) = mpsc::channel(1);
     let (actor, _) = Actor::spawn(None, Forwarder, sender).await.unwrap();
     let (publisher, views) = watch::channel(Arc::default());
-    let catalog = CatalogHandle { ctx, actor, views, doubted: Arc::default(), expansions: Arc::default() };
+    let catalog = CatalogHandle {
+        ctx,
+        actor,
+        views,
+        doubted: Arc::default(),
+        expansions: Arc::default(),
+        overlay: Arc::default(),
+    };
     let publish = |refreshes, reading: &[&str]| {
         let reading = reading.iter().map(|name| SourceName::new(*name).unwrap()).collect();
         publisher.send_replace(Arc::new(CatalogView { refreshes, reading, ..CatalogView::default() }));

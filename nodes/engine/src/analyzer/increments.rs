@@ -38,6 +38,8 @@ struct Trace {
     looked_up: Vec<TableName>,
     /// Whether it is not known to rise with its origins.
     is_irregular: bool,
+    /// Whether an operator above has combined rows with the same value, so that none of them may move.
+    is_combined: bool,
     needs_key: bool,
     has_window: bool,
 }
@@ -136,8 +138,12 @@ impl Trace {
             };
             let argument = aggregate.aggr_expr.get(position).and_then(find_maximized);
             followed.push(argument.ok_or("the column is an aggregate other than `max`")?);
+            if self.is_combined {
+                return Err("the maximum of a group is grouped or ranked again");
+            }
             self.needs_key = true;
         }
+        self.is_combined = true;
         self.follow_expressions(&aggregate.input, followed)
     }
 
@@ -159,6 +165,7 @@ impl Trace {
             }
         }
         self.has_window = true;
+        self.is_combined = true;
         self.follow(&window.input, columns)
     }
 

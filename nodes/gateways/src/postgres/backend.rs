@@ -439,6 +439,9 @@ impl Backend {
         stop: &Stop,
     ) -> Result<(), Fault> {
         self.set_access_mode(ending)?;
+        if ending.drops_temporary {
+            self.drop_temporary_tables();
+        }
         match command {
             Command::Copy { query, format } => return self.copy(query, CopyWriter(format), stop).await,
             Command::Declare { cursor, query, hold, binary } => {
@@ -458,9 +461,6 @@ impl Backend {
             Command::DiscardAll => {
                 self.state.lock().set("role", None, false)?;
                 self.state.lock().reset();
-                if self.transaction == Transaction::None && !self.state.lock().workspace.has_news() {
-                    self.state.lock().workspace.clear();
-                }
                 self.prepared.clear();
                 self.portals.clear();
             }

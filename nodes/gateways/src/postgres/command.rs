@@ -27,6 +27,8 @@ pub(super) struct Ending {
     pub(super) is_read_only: Option<bool>,
     /// Whether these modes are for later transactions, as in `SET SESSION CHARACTERISTICS`.
     pub(super) is_default: bool,
+    /// Whether it is a `DISCARD` that covers temporary tables.
+    pub(super) drops_temporary: bool,
 }
 
 impl Ending {
@@ -39,6 +41,10 @@ impl Ending {
             Command::Commit | Command::Rollback => {
                 let chains = list_words(sql).skip_while(|word| word != "and").eq(["and", "chain"]);
                 Self { chains, ..Self::default() }
+            }
+            Command::DiscardAll | Command::Nothing("DISCARD") => {
+                let drops_temporary = list_words(sql).any(|word| ["all", "temp", "temporary"].contains(&word.as_str()));
+                Self { drops_temporary, ..Self::default() }
             }
             Command::Begin(_) | Command::SetIsolation(_) | Command::Nothing(_) | Command::Set { .. } => {
                 let words: Vec<String> = list_words(sql).collect();

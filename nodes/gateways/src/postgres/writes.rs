@@ -1,6 +1,8 @@
 //! The statements that write, and the end of their transactions. Outside of `BEGIN`, the statements of one message, or
 //! those up to a `Sync`, are committed together, as in PostgreSQL.
 
+use std::sync::Arc;
+
 use arrow::array::{AsArray, RecordBatch};
 use futures::TryStreamExt;
 use greylag_protocol::{ErrorCode, MeshError};
@@ -46,6 +48,15 @@ impl Backend {
     pub(super) fn release_writes(&self) {
         let workspace = self.state.lock().workspace.clone();
         self.front.service.release_writes(&workspace);
+    }
+
+    /// Like any other change, this is undone if the transaction is rolled back.
+    pub(super) fn drop_temporary_tables(&self) {
+        let workspace = self.state.lock().workspace.clone();
+        let mut changes = Arc::unwrap_or_clone(workspace.get_changes());
+        if !changes.take_temporary().is_empty() {
+            workspace.set_changes(Arc::new(changes));
+        }
     }
 
     /// Notes `READ ONLY` or `READ WRITE`, if a command has either.

@@ -16,7 +16,7 @@ use crate::{
     error::{ErrorCode, MeshError, Result},
     messages::table_step::EditKind,
     name::{TableName, quote_identifier},
-    postgres::{ColumnType, precision_and_scale},
+    postgres::ColumnType,
     sql::{
         lexemes::{LexemeKind, split_lexemes},
         words::Words,
@@ -59,8 +59,11 @@ impl TargetColumn {
     /// `native_type` is the source's name for the column's type.
     pub fn new(field: &Field, native_type: Option<&str>, default: Option<String>) -> Self {
         let column_type = ColumnType::declared(field, native_type);
-        let digits = precision_and_scale(column_type.modifier).filter(|_| column_type.of.name == "numeric");
-        let digits = digits.map(|(precision, scale)| format!("({precision},{scale})")).unwrap_or_default();
+        // A plain `numeric` would take its digits from the value.
+        let digits = match field.data_type() {
+            DataType::List(item) => write_digits(item.data_type()),
+            other => write_digits(other),
+        };
         let brackets = if column_type.is_array { "[]" } else { "" };
         let has_rows = field.data_type().is_nested() && !column_type.is_array;
         let type_name = (!has_rows).then(|| format!("{}{digits}{brackets}", column_type.of.sql_name));
@@ -253,6 +256,16 @@ impl Target<'_> {
             found.ok_or_else(|| MeshError::new(ErrorCode::UnknownColumn, format!("the table has no column `{name}`")))
         };
         named.iter().map(find).collect()
+    }
+}
+
+/// Returns the precision and scale of a decimal in brackets, and nothing for any other type.
+pub(super) fn write_digits(data_type: &DataType) -> String {
+    match data_type {
+        DataType::Decimal128(precision, scale) | DataType::Decimal256(precision, scale) => {
+            format!("({precision},{scale})")
+        }
+        _ => String::new(),
     }
 }
 

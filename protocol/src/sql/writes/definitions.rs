@@ -1,10 +1,12 @@
 //! Parses the statements about whole tables, views and schemas, each from its second word on.
 
 use super::{
+    change_query::write_digits,
     pieces::{read_list, read_piece, split_data_clause},
     statement::{Alteration, ColumnDeclaration, Creation, Existing, WriteStatement},
 };
 use crate::{
+    decimal::UNCONSTRAINED,
     error::{MeshError, Result},
     messages::table_step::ExportFormat,
     sql::{
@@ -237,6 +239,8 @@ fn read_column(words: &mut Words<'_>) -> Result<ColumnDeclaration> {
     if rules.length.is_some() {
         // A cast to the declared type would cut a longer text, which has to be refused.
         type_name = "text".to_owned();
+    } else if ["numeric", "decimal"].iter().any(|plain| type_name.eq_ignore_ascii_case(plain)) {
+        type_name += &write_digits(&UNCONSTRAINED);
     }
     loop {
         if words.take_keywords(&["not", "null"]) {

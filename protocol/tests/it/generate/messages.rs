@@ -165,6 +165,11 @@ impl<T: Each> Each for Vec<T> {
         vec![(0..len).map(|_| T::roll(dice)).collect()]
     }
 }
+impl<T: Each> Each for std::collections::VecDeque<T> {
+    fn each(dice: &mut Dice) -> Vec<Self> {
+        vec![Vec::<T>::roll(dice).into()]
+    }
+}
 impl<T: Each + Ord> Each for BTreeSet<T> {
     fn each(dice: &mut Dice) -> Vec<Self> {
         vec![Vec::<T>::roll(dice).into_iter().collect()]

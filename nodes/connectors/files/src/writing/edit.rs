@@ -13,10 +13,14 @@ use futures::TryStreamExt;
 use greylag_ports::logical_type::{LogicalType, Rules};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    messages::table_step::{EditKind, TableFacts},
+    messages::{
+        table_step::{EditKind, TableFacts},
+        write::TYPE_MARK,
+    },
     schema::WireSchema,
     statement::BatchStream,
 };
+use serde::de::IgnoredAny;
 
 use super::{
     clean::delete_staged,
@@ -159,7 +163,9 @@ impl<'a> Editor<'a> {
         }
         if let Some(new) = new {
             let new = convert_batch(&new, &self.definition.columns)?;
-            check_labels(&new)?;
+            for (field, column) in new.schema_ref().fields().iter().zip(new.columns()) {
+                check_texts(field, column)?;
+            }
             writer.write(&new).await?;
         }
         Ok(())
@@ -243,18 +249,22 @@ fn remove_rules(columns: &Schema) -> SchemaRef {
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
-/// A column that was copied from an enum keeps the order of its labels, so it can have no other text.
-fn check_labels(batch: &RecordBatch) -> Result<()> {
-    for (field, column) in batch.schema_ref().fields().iter().zip(batch.columns()) {
-        let Some((logical_type, texts)) = LogicalType::read_mark(field).zip(column.as_string_opt::<i32>()) else {
-            continue;
-        };
-        if let Rules::Enum(labels) = &logical_type.rules
-            && texts.iter().flatten().any(|text| labels.iter().all(|label| label != text))
-        {
-            let message = format!("a value of column `{}` is no label of `{}`", field.name(), logical_type.name);
-            return Err(MeshError::new(ErrorCode::ValueOutOfRange, message));
-        }
+/// Checks the texts that a cast to their column's type does not: those of `json`, and the labels of an enum that a table
+/// has got from its query.
+fn check_texts(field: &Field, column: &ArrayRef) -> Result<()> {
+    let Some(texts) = column.as_string_opt::<i32>() else { return Ok(()) };
+    let refuse = |what: &str| {
+        Err(MeshError::new(ErrorCode::ValueOutOfRange, format!("a value of column `{}` is no {what}", field.name())))
+    };
+    let is_json = field.metadata().get(TYPE_MARK).is_some_and(|name| name == "json");
+    if is_json && texts.iter().flatten().any(|text| serde_json::from_str::<IgnoredAny>(text).is_err()) {
+        return refuse("JSON");
+    }
+    if let Some(logical_type) = LogicalType::read_mark(field)
+        && let Rules::Enum(labels) = &logical_type.rules
+        && texts.iter().flatten().any(|text| labels.iter().all(|label| label != text))
+    {
+        return refuse(&format!("label of `{}`", logical_type.name));
     }
     Ok(())
 }
