@@ -18,6 +18,7 @@ use crate::{
     faults::Chaos,
     history::History,
     limits::bounds::{Bound, Bounds},
+    lineage::LineageReporter,
     pools::NodePools,
     ports::{
         coordinator::BearerIssuer,
@@ -68,6 +69,7 @@ pub struct NodeCtx {
     /// Statements, events, usage and load, now and in the past.
     pub history: History,
     pub tracer: Tracer,
+    pub lineage: LineageReporter,
     /// Set if the node has a model that corrects statements.
     pub repairer: OnceLock<Arc<dyn Repairer>>,
     /// Unset while the node starts; then `None` if memories are found by their words.

@@ -20,6 +20,7 @@ mod fixture;
 pub mod history;
 mod kept;
 pub mod limits;
+pub mod lineage;
 mod management;
 mod memories;
 pub mod metrics;

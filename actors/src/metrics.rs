@@ -6,14 +6,17 @@
 //! INVARIANT: every label has a bounded number of values. Names chosen by callers get a value of their own only up to a
 //! limit. `docs/metrics.md` has a line for each metric (checked by a test).
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use greylag_protocol::{
     ErrorCode,
     level::Level,
     messages::control::{BoundRow, PoolRow},
     problem::Severity,
-    state::{ControlState, PromiseKind, PromiseStatus},
+    state::{ControlState, Finding, PromiseKind, PromiseStatus},
 };
 use metrics::{Counter, Label, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use parking_lot::Mutex;
@@ -29,6 +32,10 @@ const REPEATED_TASKS: &str = "greylag_repeated_tasks_total";
 const CACHE: &str = "greylag_cache_lookups_total";
 const RUNS: &str = "greylag_scheduled_runs_total";
 const PROMISES: &str = "greylag_contract_promises";
+const CONTRACT_VALUES: &str = "greylag_contract_value";
+const CONTRACT_GOALS: &str = "greylag_contract_goal_met";
+const FOLLOW_LAG: &str = "greylag_follow_lag_seconds";
+const FOLLOW_WAL: &str = "greylag_follow_wal_bytes";
 const ATTEMPTS: &str = "greylag_subquery_attempts_total";
 const RESTARTS: &str = "greylag_restarts_total";
 const WAITING: &str = "greylag_waiting_statements";
@@ -83,7 +90,7 @@ const fn metric(name: &'static str, kind: Kind, labels: &'static [&'static str],
 use Kind::{Counter as Sum, Gauge, Histogram};
 
 /// All metrics.
-pub const METRICS: [Metric; 41] = [
+pub const METRICS: [Metric; 45] = [
     metric(STATEMENTS, Sum, &["gateway", "outcome", "code", "door"], "finished statements; `door` is deprecated"),
     metric(LATENCY, Histogram, &["gateway", "outcome"], "time of a whole statement, from its arrival to its last row"),
     metric(AGENT_ERRORS, Sum, &["organisation", "agent", "code"], "failed statements of agents"),
@@ -95,6 +102,10 @@ pub const METRICS: [Metric; 41] = [
     metric(CACHE, Sum, &["outcome"], "statements that could be cached, by the tier that had their result, or `miss`"),
     metric(RUNS, Sum, &["code"], "refreshes and checks that this node has ended; `code` is empty unless they failed"),
     metric(PROMISES, Gauge, &["kind", "status"], "promises of all contracts of the mesh, as in system.contracts"),
+    metric(CONTRACT_VALUES, Gauge, &["metric"], "the last value of a contract's metric, or NaN if it has none"),
+    metric(CONTRACT_GOALS, Gauge, &["metric"], "1 if that value meets its goal, 0 if not, and NaN without a verdict"),
+    metric(FOLLOW_LAG, Gauge, &[], "the greatest age of the rows of a view that follows a table"),
+    metric(FOLLOW_WAL, Gauge, &[], "the most WAL that the slot of such a view has held in its last refresh"),
     metric(ATTEMPTS, Sum, &["source", "rule", "outcome"], "finished sub-query attempts"),
     metric(RESTARTS, Sum, &["of"], "restarts of actors and of whole queries"),
     metric(WAITING, Gauge, &[], "statements waiting in the admission queue"),
@@ -211,17 +222,51 @@ pub fn count_run(failure: Option<ErrorCode>) {
     counter!(RUNS, "code" => failure.map(|code| code.to_string()).unwrap_or_default()).increment(1);
 }
 
+/// Most names of contracts' metrics that a process publishes.
+const CONTRACT_METRICS_MAX: usize = 4_096;
+
 /// Names of tables are left out: the endpoint authenticates nobody.
 pub fn report_promises(state: &ControlState, now_unix_ms: u64) {
     let all =
         state.contracts.iter().flat_map(|(name, of)| of.value.list_findings(state.schedules.get(name), now_unix_ms));
-    let all: Vec<_> = all.map(|finding| (finding.kind, finding.status)).collect();
-    for kind in [PromiseKind::Columns, PromiseKind::Check, PromiseKind::Freshness] {
+    let all: Vec<Finding> = all.collect();
+    for kind in [PromiseKind::Columns, PromiseKind::Check, PromiseKind::Freshness, PromiseKind::Metric] {
         for status in PromiseStatus::ALL {
-            let count = all.iter().filter(|found| **found == (kind, status)).count();
+            let count = all.iter().filter(|found| found.kind == kind && found.status == status).count();
             gauge!(PROMISES, "kind" => kind.as_str(), "status" => status.as_str()).set(count as f64);
         }
     }
+    report_contract_values(&all);
+}
+
+/// A gauge cannot be removed, so that of a deleted metric becomes NaN.
+fn report_contract_values(findings: &[Finding]) {
+    static NAMES: Known = Known::new(CONTRACT_METRICS_MAX);
+    let metrics = findings.iter().filter(|finding| finding.kind == PromiseKind::Metric);
+    let metrics: BTreeMap<&String, &Finding> =
+        metrics.filter_map(|finding| Some((finding.name.as_ref()?, finding))).collect();
+    for name in metrics.keys() {
+        NAMES.admits(name);
+    }
+    for name in NAMES.names.lock().iter() {
+        let finding = metrics.get(name);
+        let is_met = match finding.map(|finding| finding.status) {
+            Some(PromiseStatus::Kept) => 1.0,
+            Some(PromiseStatus::Breached) => 0.0,
+            _ => f64::NAN,
+        };
+        let value = finding.and_then(|finding| finding.get_value()).unwrap_or(f64::NAN);
+        gauge!(CONTRACT_VALUES, "metric" => name.clone()).set(value);
+        gauge!(CONTRACT_GOALS, "metric" => name.clone()).set(is_met);
+    }
+}
+
+pub fn report_followers(state: &ControlState, now_unix_ms: u64) {
+    let published = || state.list_followers().filter_map(|follower| follower.find_publication(state));
+    let lag_ms = published().filter_map(|publication| publication.measure_age_ms(now_unix_ms)).max();
+    let wal_bytes = published().filter_map(|publication| Some(publication.capture.as_ref()?.wal_bytes)).max();
+    gauge!(FOLLOW_LAG).set(Duration::from_millis(lag_ms.unwrap_or_default()).as_secs_f64());
+    gauge!(FOLLOW_WAL).set(wal_bytes.unwrap_or_default() as f64);
 }
 
 pub(crate) fn report_problems(kind: &'static str, severity: Severity, count: usize) {
@@ -512,7 +557,9 @@ mod tests {
             count_cache_lookup("disk");
             count_run(None);
             report_pools(&[PoolRow::default()]);
-            let value = Contract { freshness_ms: Some(1), ..Contract::default() };
+            report_followers(&ControlState::default(), 0);
+            let metrics = [("open".to_owned(), Default::default())].into();
+            let value = Contract { freshness_ms: Some(1), metrics, ..Contract::default() };
             let contracts = [("t".to_owned(), Versioned { version: 1, value })].into();
             report_promises(&ControlState { contracts, ..ControlState::default() }, 0);
             attempt("orders", "R3", Outcome::Done);

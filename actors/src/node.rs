@@ -269,6 +269,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
         history,
         tracer: Default::default(),
         identity: Default::default(),
+        lineage: Default::default(),
         repairer: Default::default(),
         embedder: Default::default(),
         work: Work::default(),

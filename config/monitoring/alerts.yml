@@ -76,11 +76,11 @@ groups:
           description: "`greylag status` names it, and says what to do."
       - alert: GreylagJobFails
         expr: >-
-          max by (kind) (greylag_problems{kind=~"view_failed|trigger_failed"}) > 0
+          max by (kind) (greylag_problems{kind=~"view_failed|view_behind|trigger_failed"}) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "A materialized view or a trigger fails: {{ $labels.kind }}"
+          summary: "A materialized view or a trigger fails, or is late: {{ $labels.kind }}"
           description: "`greylag status` names it, and says what to do."
       - alert: GreylagContractBreached
         expr: >-

@@ -40,7 +40,7 @@ pub use history::History;
 pub use load::{Loaded, Origin, flatten, load, parse_value};
 pub use nearest::{nearest, with_suggestion};
 pub use node::{Chaos, Limits, NodeConfig, Sources, Timing};
-pub use outbound::{Embeddings, Model, Traces};
+pub use outbound::{Embeddings, LineageServer, Model, Traces};
 pub use resource::{
     parse_declarations, parse_resources, parse_utc_offset, read_mesh_dashboard, resource_json, resource_yaml,
 };

@@ -255,6 +255,9 @@ pub(crate) fn known_keys() -> BTreeMap<String, Value> {
         *text = Some(String::new());
     }
     (whole.traces.url, whole.traces.ca) = (Some(String::new()), path());
+    whole.lineage.url = Some(String::new());
+    whole.lineage.key = Some(String::new());
+    whole.lineage.ca = path();
     match Value::try_from(&whole) {
         Ok(Value::Table(table)) => flatten("", &table).into_iter().collect(),
         _ => BTreeMap::new(),

@@ -19,7 +19,7 @@ use crate::{
     history::History,
     identity::{Gateway, Identity},
     machine::{choose_node_memory, choose_query_memory},
-    outbound::{Embeddings, Model, Traces},
+    outbound::{Embeddings, LineageServer, Model, Traces},
     stages::Stages,
     vault::Vault,
 };
@@ -90,6 +90,7 @@ pub struct NodeConfig {
     pub model: Model,
     pub embeddings: Embeddings,
     pub traces: Traces,
+    pub lineage: LineageServer,
     pub chaos: Chaos,
 }
 
@@ -240,6 +241,7 @@ impl Default for NodeConfig {
             model: Model::default(),
             embeddings: Embeddings::default(),
             traces: Traces::default(),
+            lineage: LineageServer::default(),
             chaos: Chaos::default(),
         }
     }

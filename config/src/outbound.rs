@@ -1,4 +1,5 @@
-//! Servers that a node calls by itself: `[model]`, `[embeddings]` and `[traces]`. Each is off without a URL.
+//! Servers that a node calls by itself: `[model]`, `[embeddings]`, `[traces]` and `[lineage]`. Each is off without a
+//! URL.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -53,6 +54,19 @@ pub struct Traces {
     pub sample_one_in: u32,
     /// References to the values of headers, such as `authorization`.
     pub headers: BTreeMap<String, String>,
+}
+
+/// A server that takes the events of OpenLineage over HTTP.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct LineageServer {
+    /// The whole URL to which events are posted.
+    pub url: Option<String>,
+    /// A reference to a bearer token.
+    pub key: Option<String>,
+    pub ca: Option<PathBuf>,
+    pub allow_http: bool,
 }
 
 impl Default for Model {

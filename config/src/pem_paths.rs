@@ -24,6 +24,7 @@ fn list_pem_paths(config: &mut NodeConfig) -> impl Iterator<Item = (&'static str
         ("model.ca", &mut config.model.ca),
         ("embeddings.ca", &mut config.embeddings.ca),
         ("traces.ca", &mut config.traces.ca),
+        ("lineage.ca", &mut config.lineage.ca),
         ("vault.ca", &mut config.vault.ca),
     ];
     paths.extend(config.identity.ldap.iter_mut().map(|directory| ("identity.ldap.ca", &mut directory.ca)));

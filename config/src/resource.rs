@@ -9,7 +9,7 @@
 //! | `Governance` | `environment`, `utc_offset` such as `"+02:00"`, `prices`, `budgets`, `weights` |
 //! | `Quota` | `organisation`, `agent`, `period`: `hour`, `day`, `month`; `credits` |
 //! | `View` | `name`, `description`, `sql`, `measures`: names with aggregates over the columns; `materialized`, `shared` |
-//! | `Contract` | `name` of a table or view; `owner`, `columns`, `checks`, `freshness`, `freshness_column`, `check_every` |
+//! | `Contract` | `name` of a table or view; `owner`, `columns`, `checks`, `freshness`, `freshness_column`, `check_every`, `metrics` |
 //! | `Organisation` | `name`, `prefix`, `paths`, `secrets`, `hosts`, `drivers`, `labels` |
 //! | `Trigger` | `name`; `sql`, or `similar_to` and `threshold`; `principal`, `check_every`, `url`, `secret`, `tls_ca` |
 //! | `User` | `name`, `id`, `issuer`, `organisation`, `roles`, `groups`, `attributes` |
@@ -36,7 +36,7 @@ use crate::{
     organisation::OrganisationDocument,
     pool::PoolDocument,
     principal::UserDocument,
-    scheduled::{Interval, MaterializedDocument},
+    scheduled::{Interval, MaterializedDocument, MetricDocument},
     trigger::TriggerDocument,
     yaml::{self, Fault, Node},
 };
@@ -163,6 +163,8 @@ define_documents! {
         freshness_column: Option<String>,
         #[serde(default)]
         check_every: Interval,
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        metrics: BTreeMap<String, MetricDocument>,
     },
     Organisation(OrganisationDocument),
     Trigger(TriggerDocument),
@@ -285,9 +287,10 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
             let key = QuotaKey { organisation: named("organisation", organisation)?, agent, period };
             Resource::Quota { key, limit: read_limit(period, credits, statements)? }
         }
-        Document::Contract { name, owner, columns, checks, freshness, freshness_column, check_every } => {
+        Document::Contract { name, owner, columns, checks, freshness, freshness_column, check_every, metrics } => {
+            let metrics = metrics.into_iter().map(|(name, metric)| (name, metric.into())).collect();
             let (freshness_ms, every_ms) = (freshness.map(|goal| goal.0), check_every.0);
-            let contract = Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms };
+            let contract = Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms, metrics };
             Resource::Contract(Box::new(contract))
         }
         Document::View { name, description, sql, measures, materialized, shared } => {
@@ -365,9 +368,11 @@ impl From<&Resource> for WrittenDocument {
                 }
             }
             Resource::Contract(contract) => {
-                let Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms } = *contract;
+                let Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms, metrics } =
+                    *contract;
+                let metrics = metrics.into_iter().map(|(name, metric)| (name, metric.into())).collect();
                 let (freshness, check_every) = (freshness_ms.map(Interval), Interval(every_ms));
-                Self::Contract { name, owner, columns, checks, freshness, freshness_column, check_every }
+                Self::Contract { name, owner, columns, checks, freshness, freshness_column, check_every, metrics }
             }
             Resource::Organisation(organisation) => Self::Organisation((*organisation).into()),
             Resource::Trigger(trigger) => Self::Trigger((*trigger).into()),

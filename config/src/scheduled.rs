@@ -2,7 +2,7 @@
 
 use greylag_protocol::{
     duration::{DURATION_FORM, parse_duration, write_duration},
-    state::{LookBack, Materialization, TimeOfDay},
+    state::{ContractMetric, Following, LookBack, Materialization, TimeOfDay},
     text::zone::Zone,
 };
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,37 @@ pub(crate) struct MaterializedDocument {
     unique_key: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     partition_by: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    follow: Option<FollowDocument>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    usable_within: Option<Interval>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FollowDocument {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    max_wal: Option<WalLimitText>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct MetricDocument {
+    sql: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    goal: Option<String>,
+}
+
+impl From<MetricDocument> for ContractMetric {
+    fn from(MetricDocument { sql, goal }: MetricDocument) -> Self {
+        Self::new(sql, goal)
+    }
+}
+
+impl From<ContractMetric> for MetricDocument {
+    fn from(metric: ContractMetric) -> Self {
+        Self { sql: metric.sql, goal: metric.goal }
+    }
 }
 
 impl From<MaterializedDocument> for Materialization {
@@ -65,6 +96,8 @@ impl From<MaterializedDocument> for Materialization {
             look_back: document.look_back.map(|distance| distance.0),
             unique_key: document.unique_key,
             partition_by: document.partition_by,
+            following: document.follow.map(|follow| follow.max_wal.map(|limit| limit.0).unwrap_or_default()),
+            usable_within_ms: document.usable_within.map(|age| age.0),
         };
         materialization.set_zone(document.time_zone.map_or(Zone::UTC, |zone| zone.0));
         materialization
@@ -82,7 +115,29 @@ impl From<Materialization> for MaterializedDocument {
             look_back: materialization.look_back.map(LookBackText),
             unique_key: materialization.unique_key,
             partition_by: materialization.partition_by,
+            follow: materialization
+                .following
+                .map(|following| FollowDocument { max_wal: following.wal_bytes_max.map(|_| WalLimitText(following)) }),
+            usable_within: materialization.usable_within_ms.map(Interval),
         }
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+struct WalLimitText(Following);
+
+impl TryFrom<String> for WalLimitText {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        Following::parse_limit(&text).map(Self).ok_or_else(|| format!("must be {}", Following::SIZE_FORM))
+    }
+}
+
+impl From<WalLimitText> for String {
+    fn from(WalLimitText(following): WalLimitText) -> Self {
+        following.write_limit().unwrap_or_default()
     }
 }
 

@@ -28,6 +28,7 @@ pub mod ipc;
 pub mod issuer;
 mod job;
 pub mod level;
+pub mod lineage;
 pub mod memories;
 pub mod messages;
 pub mod name;

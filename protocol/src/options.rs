@@ -43,6 +43,9 @@ pub struct SessionOptions {
     /// Neither reads nor fills the result cache. Older nodes ignore it, and have none.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_cache: bool,
+    /// Statements read materialized views only if they name them. Older nodes ignore it, and do so anyway.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_rewriting: bool,
     /// How Arrow clients get decimals of more than 38 digits; `None` leaves it to the gateway. Older nodes ignore it,
     /// and keep them wide.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -111,6 +114,7 @@ impl Default for SessionOptions {
             repair: RepairMode::Suggest,
             partial_results: false,
             skips_cache: false,
+            skips_rewriting: false,
             wide_decimals: None,
             trace: None,
             written_by: None,

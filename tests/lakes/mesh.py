@@ -70,7 +70,7 @@ class Mesh:
         self._folder = folder
         self._tables = tables
         self._ports = {
-            "node-1": find_ports("flight", "http", "postgres"),
+            "node-1": find_ports("flight", "http", "postgres", "metrics"),
             "node-2": find_ports(),
             "node-3": find_ports("postgres"),
         }
@@ -132,6 +132,9 @@ class Mesh:
 
     def locate_flight(self) -> str:
         return f"grpc://{HOST}:{self._flight_port}"
+
+    def locate_metrics(self) -> str:
+        return f"http://{HOST}:{self._ports['node-1']['metrics']}/metrics"
 
     def run(self, *arguments: str, token: str | None = None) -> str:
         """Runs a `greylag` command, by default as the administrator."""

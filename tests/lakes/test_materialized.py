@@ -294,7 +294,7 @@ def test_the_contract_of_the_manual_finds_drift_and_breaches(mesh, shop):
         ),
         (
             "ALTER TABLE orders DROP total; UPDATE orders SET id = rowid",
-            [("columns", None, "breached"), ("check", "paid", "failed")],
+            [("columns", None, "breached"), ("check", "paid", "failed"), ("metric", "revenue", "failed")],
         ),
     ]:
         shop(change)

@@ -9,6 +9,7 @@ pub use greylag_protocol::state::SECRET_OPTIONS;
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, Result,
     messages::{
+        capture::{CaptureReply, CaptureRequest},
         edge::{Keyset, SharedSnapshot, TablePart},
         write::{WriteReply, WriteRequest},
     },
@@ -42,7 +43,7 @@ pub struct ConnectorQuery {
     pub label: String,
 }
 
-/// An opened source. Only [`Self::write`] can change it.
+/// An opened source. Only [`Self::write`] can change its rows.
 #[async_trait]
 pub trait Connector: Send + Sync + 'static {
     /// Tables, types, keys and estimates.
@@ -89,6 +90,10 @@ pub trait Connector: Send + Sync + 'static {
         let _ = (request, rows);
         Err(refuse_writing())
     }
+    /// Takes one step of following a table. The stream is empty unless the reply announces rows.
+    async fn capture(&self, _request: CaptureRequest, _timeout: Duration) -> Result<(CaptureReply, BatchStream)> {
+        Err(refuse_capture())
+    }
     /// Whether this node executes the sub-queries instead of a database server. Each then runs on compute threads.
     fn computes(&self) -> bool {
         false
@@ -101,6 +106,10 @@ pub trait Connector: Send + Sync + 'static {
 
 fn refuse_roles() -> MeshError {
     MeshError::unsupported("the source has no roles for its readers")
+}
+
+pub fn refuse_capture() -> MeshError {
+    MeshError::unsupported("only the tables of a `postgres` source can be followed")
 }
 
 pub fn refuse_writing() -> MeshError {
@@ -230,6 +239,10 @@ pub trait LocalEdge: Send + Sync + 'static {
     /// See [`Connector::write`].
     async fn write(&self, _request: WriteRequest, _rows: BatchStream, _timeout: Duration) -> Result<WriteReply> {
         Err(refuse_writing())
+    }
+    /// See [`Connector::capture`].
+    async fn capture(&self, _request: CaptureRequest, _timeout: Duration) -> Result<(CaptureReply, BatchStream)> {
+        Err(refuse_capture())
     }
     /// Returns the round-trip time of the source.
     async fn ping(&self, timeout: Duration) -> Result<Duration>;

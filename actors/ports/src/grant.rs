@@ -134,6 +134,20 @@ impl Grant {
     }
 }
 
+/// These return grants for plans that are only inspected, and never run. `tests/tidy` lists their callers.
+#[doc(hidden)]
+impl Grant {
+    pub fn lift_masks(&self) -> Self {
+        let mut lifted = self.clone();
+        lifted.obligations.iter_mut().for_each(|obligation| obligation.masks.clear());
+        lifted
+    }
+
+    pub fn lift_obligations(&self) -> Self {
+        Self { obligations: Vec::new(), ..self.clone() }
+    }
+}
+
 impl Grant {
     /// The grant covers the tables of materialized views only in these versions.
     pub fn versions(&self) -> &[(TableName, String)] {

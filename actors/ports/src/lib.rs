@@ -17,6 +17,7 @@ pub mod logical_type;
 pub mod planner;
 pub mod postgres_catalog;
 pub mod stop;
+mod stored_views;
 pub mod system_tables;
 pub mod worker;
 

@@ -14,6 +14,7 @@ use async_trait::async_trait;
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, QueryId, Result, SourceName,
     dialect::{StatementDialect, Translation},
+    lineage::QueryLineage,
     messages::{
         control::{Action, RequestedTable, TableName},
         edge::TablePart,
@@ -33,6 +34,7 @@ pub use crate::{
     cores::Cores,
     edge_directory::EdgeDirectory,
     grant::{Grant, Reasons},
+    stored_views::{StoredView, StoredViews},
 };
 
 /// What all sources offer, as one statement sees it from its first step to its last.
@@ -47,6 +49,8 @@ pub struct Catalog {
     pub missing: BTreeSet<SourceName>,
     /// The views that the statement reads as tables.
     pub views: NestedViews,
+    /// The materialized views that may stand for parts of the statement.
+    pub stored: StoredViews,
 }
 
 /// The keys are those that [`name_nested_view`] returns.
@@ -497,6 +501,10 @@ pub trait QueryEngine: Send + Sync + 'static {
     /// can change rows that have smaller values in that column. It may compute for long.
     fn trace_growth(&self, _request: &PlanRequest, _column: usize) -> Result<Growth> {
         Ok(Growth::default())
+    }
+    /// Finds out which columns of tables go into those of a query. It may compute for long.
+    fn trace_lineage(&self, _request: &PlanRequest) -> Result<QueryLineage> {
+        Ok(QueryLineage::default())
     }
     /// Plans a statement that [`Self::parse`] has returned.
     async fn plan(&self, request: &PlanRequest) -> Result<Arc<dyn ExecutablePlan>>;

@@ -15,6 +15,7 @@ pub const NAMES: &[&str] = &[
     "views",
     "materialized_views",
     "contracts",
+    "written_tables",
     "triggers",
     "queries",
     "subqueries",

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     QueryId, Result,
+    lineage::QueryLineage,
     state::Views,
     statement::{Session, StatementInfo},
 };
@@ -18,7 +19,7 @@ use crate::{
         statements::Statements,
     },
     policy::port::{Decided, Rehearsal, decide_in},
-    ports::planner::{Catalog, Growth, PlanRequest, References},
+    ports::planner::{Catalog, Growth, PlanRequest, QueryEngine, References},
     task::computed,
 };
 
@@ -79,9 +80,23 @@ impl QueryChecker {
         Statements::new(ctx.clone()).plan(&self.session, sql, None).await
     }
 
-    /// See [`crate::ports::planner::QueryEngine::trace_growth`]. Returns `None` if only an edge can tell the columns of
+    /// See [`QueryEngine::trace_growth`]. Returns `None` if only an edge can tell the columns of
     /// a table.
     pub(super) async fn trace_growth(&self, sql: String, views: Views, column: usize) -> Result<Option<Growth>> {
+        self.inspect(sql, views, move |engine, request| engine.trace_growth(request, column)).await
+    }
+
+    /// Does the same with [`QueryEngine::trace_lineage`].
+    pub(super) async fn trace_lineage(&self, sql: String, views: Views) -> Result<Option<QueryLineage>> {
+        self.inspect(sql, views, |engine, request| engine.trace_lineage(request)).await
+    }
+
+    async fn inspect<T: Send + 'static>(
+        &self,
+        sql: String,
+        views: Views,
+        trace: impl FnOnce(&dyn QueryEngine, &PlanRequest) -> Result<T> + Send + 'static,
+    ) -> Result<Option<T>> {
         let ctx = self.coordinator.ctx.clone();
         let draft = self.draft.clone().unwrap_or_else(|| self.draft_present_state());
         let checker = Self { draft: Some(draft.clone()), ..self.clone() };
@@ -89,7 +104,7 @@ impl QueryChecker {
             let engine = &checker.coordinator.ctx.engine;
             let sql = engine.expand(&sql, &views)?.unwrap_or(sql);
             let request = checker.request_plan(&draft, &sql).await?;
-            request.map(|request| engine.trace_growth(&request, column)).transpose()
+            request.map(|request| trace(&**engine, &request)).transpose()
         };
         computed(&ctx.computing, Cores::One, "planning", (), tracing).await
     }

@@ -4,10 +4,10 @@
 use std::{sync::Arc, time::Duration};
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    ErrorCode, MeshError, Result, SourceName,
     ids::RESERVED_NAMES,
     level::Level,
-    messages::control::TableName,
+    messages::{capture::CaptureRequest, control::TableName},
     state::{Command, ControlState, Extent, MAIN_SCHEMA, ResourceId, RunCommand, Schedule, View, qualify_view},
     statement::Session,
 };
@@ -17,13 +17,15 @@ use super::{done, draft::QueryChecker};
 use crate::{
     NodeCtx,
     audit::AuditSubject,
-    coordinator::statements::TIMEOUT_MAX,
+    coordinator::{edges::capture_table, statements::TIMEOUT_MAX},
     management::{Manager, recorded::recorded},
-    scheduler::{INTERVAL_MS_MIN, choose_key, erase_table, find_growing},
+    scheduler::{INTERVAL_MS_MIN, choose_key, describe_followed, erase_table, find_growing, sweep_source},
 };
 
 /// How often `REFRESH` looks whether its run has ended. Runs do not change the epoch, so nothing announces their end.
 const POLL: Duration = Duration::from_millis(50);
+/// Time limit for asking a database whether one of its tables can be followed.
+const CHECK_MAX: Duration = Duration::from_secs(10);
 
 /// Checks a planned view, and gives it the only writable source if it names none.
 pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()> {
@@ -66,6 +68,22 @@ pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()>
             "`{table}` cannot be materialized: with `user_role` its rows depend on who reads them"
         ));
     }
+    if how.usable_within_ms.is_some_and(|ms| ms < INTERVAL_MS_MIN) {
+        return refuse("USABLE WITHIN needs at least 1 second");
+    }
+    if how.following.is_some() {
+        if how.incremental_by.is_some() || !how.unique_key.is_empty() || !how.refresh_at.is_empty() {
+            return refuse("FOLLOW goes with none of INCREMENTAL BY, UNIQUE KEY and REFRESH AT");
+        }
+        let is_own_database = |table: &TableName| {
+            let mut sources = state.sources.values().map(|source| &source.spec);
+            sources.any(|source| source.name.as_str() == table.source && source.kind == "postgres")
+                && state.find_organisation(&table.source) == state.find_organisation(&view.name)
+        };
+        if query.depth > 1 || !matches!(&query.tables[..], [only] if is_own_database(only)) {
+            return refuse("FOLLOW needs one table of a `postgres` source of the same owner");
+        }
+    }
     find_growing(&query.columns.0, how)?;
     choose_key(&query.columns.0, how, None).map(drop)
 }
@@ -85,6 +103,27 @@ pub(super) async fn check_increments(checker: &QueryChecker, state: &ControlStat
     choose_key(&query.columns.0, how, Some((growing, &growth))).map(drop)
 }
 
+/// Refuses a view that cannot follow its table. If its source is away, or is only being declared, the first refresh does.
+pub(super) async fn check_following(checker: &QueryChecker, state: &ControlState, view: &View) -> Result<()> {
+    let ctx = &checker.coordinator.ctx;
+    let (Some(follower), Some(query)) = (view.find_follower(), &view.query) else { return Ok(()) };
+    let stored = state.views.get(&view.name).map(|stored| &stored.value);
+    if stored.is_some_and(|stored| stored.sql == view.sql && stored.find_follower().is_some()) {
+        return Ok(());
+    }
+    let Some(lineage) = checker.trace_lineage(query.text.clone(), state.views.clone()).await? else { return Ok(()) };
+    let table = describe_followed(ctx.mesh.id(), follower, &lineage, &checker.get_catalog().catalog)?;
+    let source = SourceName::new(&follower.table.source)?;
+    let find_spec = |state: &ControlState| state.sources.get(&source).map(|declared| declared.spec.clone());
+    if find_spec(state) != find_spec(&ctx.mesh.state()) {
+        return Ok(());
+    }
+    match capture_table(ctx, &source, &CaptureRequest::Check(table), CHECK_MAX).await {
+        Err(error) if error.code == ErrorCode::InvalidResource => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// Gives a view that a statement declares without a time zone that of the session.
 pub(super) fn adopt_zone(state: &ControlState, session: &Session, view: &mut View) {
     if let Some(how) = view.materialized.as_mut().filter(|how| how.time_zone.is_none())
@@ -94,8 +133,16 @@ pub(super) fn adopt_zone(state: &ControlState, session: &Session, view: &mut Vie
     }
 }
 
-/// Deletes the table that a view had in the state `before`, unless the view is still stored in it.
+/// Deletes the table that a view had in the state `before`, unless the view is still stored in it. The same goes for its
+/// replication slot.
 pub(super) async fn erase_former_table(ctx: &NodeCtx, before: &ControlState, name: &str, after: Option<&View>) {
+    let followed = before.views.get(name).and_then(|view| view.value.find_follower());
+    if let Some(source) = followed.and_then(|follower| SourceName::new(&follower.table.source).ok())
+        && ctx.mesh.catch_up().await.is_ok()
+    {
+        // If this fails, the coordinator that keeps the slots drops it.
+        let _ = sweep_source(ctx, &ctx.mesh.state(), &source).await;
+    }
     let former = before.views.get(name).and_then(|view| view.value.name_storage());
     if let Some(table) = former.filter(|table| after.and_then(View::name_storage).as_ref() != Some(table)) {
         let last_id = before.schedules.get(&qualify_view(name)).map_or(0, |schedule| schedule.last_id);

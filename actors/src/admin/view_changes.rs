@@ -15,7 +15,7 @@ use greylag_protocol::{
 
 use super::{
     draft::QueryChecker,
-    materialized::{check_increments, complete_view},
+    materialized::{check_following, check_increments, complete_view},
     views::planned,
 };
 use crate::{
@@ -49,6 +49,7 @@ pub(super) async fn plan_view(checker: &QueryChecker, state: &ControlState, decl
     };
     complete_view(state, &mut view)?;
     check_increments(checker, state, &view).await?;
+    check_following(checker, state, &view).await?;
     if kept_sharing.is_some() {
         view.sharing = kept_sharing;
     } else if view.sharing.is_some() {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use greylag_cluster::{
     LinkState,
     placement::{fits, has_labels},
@@ -11,9 +11,10 @@ use greylag_cluster::{
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, Result, SourceName, TraceId,
     frame::{FrameKind, StreamTag},
-    ipc::{Compression, Encoder},
+    ipc::{Compression, Decoder, Encoder, encode_schema},
     level::Level,
     messages::{
+        capture::{CaptureReply, CaptureRequest},
         edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest},
         write::{WriteReply, WriteRequest},
     },
@@ -380,6 +381,60 @@ pub async fn write_table(
         (EdgeReply::Written(reply), ()) => Ok(reply),
         _ => Err(reject_reply("Write", source, edge)),
     }
+}
+
+/// Has an edge take one step of following a table. The next edge is asked if one cannot reach the source.
+pub async fn capture_table(
+    ctx: &NodeCtx,
+    source: &SourceName,
+    request: &CaptureRequest,
+    within: Duration,
+) -> Result<(CaptureReply, BatchStream)> {
+    await_link(ctx, source).await;
+    let state = ctx.mesh.state();
+    let mut outcome =
+        Err(MeshError::new(ErrorCode::NoEdge, "no live edge can follow its tables").of_source(source.clone()));
+    for edge in nearest(ctx, source) {
+        if edge == ctx.node {
+            outcome = local_edge(ctx, source)?.capture(request.clone(), within).await;
+        } else if state.supports_level(edge, Level::WRITES) {
+            let late = |_| Err(MeshError::new(ErrorCode::Deadline, "the edge did not reply in time").at_node(edge));
+            outcome = timeout(within, capture_at(ctx, source, edge, request, within)).await.unwrap_or_else(late);
+        }
+        let is_out_of_reach = |error: &MeshError| {
+            matches!(error.code, ErrorCode::NoEdge | ErrorCode::PeerUnreachable | ErrorCode::SourceUnreachable)
+        };
+        if !outcome.as_ref().is_err_and(is_out_of_reach) {
+            break;
+        }
+    }
+    outcome
+}
+
+async fn capture_at(
+    ctx: &NodeCtx,
+    source: &SourceName,
+    edge: NodeId,
+    request: &CaptureRequest,
+    within: Duration,
+) -> Result<(CaptureReply, BatchStream)> {
+    let call =
+        EdgeRequest::Capture { source: source.clone(), epoch: require_present(ctx, edge), request: request.clone() };
+    let (mut writer, mut reader) = begin_call(ctx, edge, call, within).await?;
+    writer.finish()?;
+    let EdgeReply::Captured(reply) = reader.recv(FrameKind::Reply).await? else {
+        return Err(reject_reply("Capture", source, edge));
+    };
+    let Some(columns) = request.find_columns().filter(|_| matches!(reply, CaptureReply::Rows(_))) else {
+        return Ok((reply, stream::empty().boxed()));
+    };
+    let decoder = Decoder::new(&encode_schema(&columns)?)?;
+    let rows = stream::try_unfold((reader, decoder), |(mut reader, mut decoder)| async move {
+        let (kind, payload) = reader.expect_one_of(&[FrameKind::Batch, FrameKind::Trailer]).await?;
+        let batch = (kind == FrameKind::Batch).then(|| decoder.batch(payload)).transpose()?;
+        Ok(batch.map(|batch| (batch, (reader, decoder))))
+    });
+    Ok((reply, rows.boxed()))
 }
 
 /// Returns whether a live edge of the source takes the write steps of this level.

@@ -11,6 +11,7 @@ use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     level::Level,
+    lineage::QueryLineage,
     messages::control::{ControlReply, ControlRequest},
     schema::LOGICAL_TYPE_MARK,
     state::Role,
@@ -149,6 +150,21 @@ impl Statements {
             }
         }
         Ok(Arc::new(Schema::new(fields)))
+    }
+
+    /// See [`crate::ports::planner::QueryEngine::trace_lineage`].
+    pub(crate) async fn trace_lineage(
+        &self,
+        session: &Session,
+        references: &References,
+        grant: &Grant,
+        parameters: Option<RecordBatch>,
+    ) -> Result<QueryLineage> {
+        let mut request = planning::request(&self.coordinator().await?, session, references, grant);
+        request.parameters = parameters;
+        let engine = self.ctx.engine.clone();
+        let tracing = async move { engine.trace_lineage(&request) };
+        computed(&self.ctx.computing, Cores::One, "planning", (), tracing).await
     }
 
     /// Starts a statement and waits for its plan. Dropping the future, or the rows, ends the statement.

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::TryStreamExt;
 use greylag_cluster::{
     Incoming,
     transport::{FrameReader, FrameWriter},
@@ -12,8 +13,11 @@ use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, Result, SourceName,
     duration::DAY,
     frame::{FrameKind, REQUEST_BYTES_MAX},
-    ipc::{BATCH_ROWS_MAX, Encoder},
-    messages::edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, SignedSubquery, Subquery, Trailer},
+    ipc::{BATCH_ROWS_MAX, Compression, Encoder},
+    messages::{
+        capture::{CaptureReply, CaptureRequest},
+        edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, SignedSubquery, Subquery, Trailer},
+    },
     request::check_version,
     state::{ControlState, Role},
     wire,
@@ -184,6 +188,9 @@ async fn answer(
             let reply = serve_write(&*await_edge(ctx, peer, &source, epoch).await?, request, reader, time).await?;
             send(writer, FrameKind::Reply, &EdgeReply::Written(reply), deadline).await?;
         }
+        EdgeRequest::Capture { source, epoch, request } => {
+            send_captured(&*await_edge(ctx, peer, &source, epoch).await?, request, writer, deadline).await?;
+        }
         EdgeRequest::ListPrivileges { source, epoch, role } => {
             let privileges = await_edge(ctx, peer, &source, epoch).await?.list_privileges(&role, time).await?;
             send(writer, FrameKind::Reply, &EdgeReply::Privileges(privileges), deadline).await?;
@@ -210,6 +217,24 @@ async fn answer(
         }
     }
     writer.finish().map_err(Failure::Told)
+}
+
+async fn send_captured(
+    edge: &dyn LocalEdge,
+    request: CaptureRequest,
+    writer: &mut FrameWriter,
+    deadline: Instant,
+) -> Result<(), Failure> {
+    let columns = request.find_columns();
+    let (reply, mut rows) = edge.capture(request, deadline.saturating_duration_since(Instant::now())).await?;
+    let columns = columns.filter(|_| matches!(reply, CaptureReply::Rows(_)));
+    send(writer, FrameKind::Reply, &EdgeReply::Captured(reply), deadline).await?;
+    let Some(columns) = columns else { return Ok(()) };
+    let mut encoder = Encoder::new(columns, Compression::Lz4)?;
+    while let Some(batch) = rows.try_next().await? {
+        write(writer, FrameKind::Batch, encoder.batch(&batch)?.into(), deadline).await?;
+    }
+    send(writer, FrameKind::Trailer, &(), deadline).await
 }
 
 /// Replies with the schema that this node's coordinator has last read of this version of a source.

@@ -11,7 +11,10 @@ use greylag_cluster::environment::{Cores, LaneClock};
 use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
-    messages::write::{WriteReply, WriteRequest},
+    messages::{
+        capture::{CaptureReply, CaptureRequest},
+        write::{WriteReply, WriteRequest},
+    },
     resume::ResumePoint,
     schema::SourceSchema,
     source_role::Privileges,
@@ -277,6 +280,16 @@ impl LocalEdge for SourceService {
                 })
                 .await
             };
+        self.bounded(Instant::now() + timeout, call).await
+    }
+
+    async fn capture(&self, request: CaptureRequest, timeout: Duration) -> Result<(CaptureReply, BatchStream)> {
+        let call = async {
+            // The rows of a source with `user_role` depend on who reads them, but its former slots still have to go.
+            let is_sweep = matches!(request, CaptureRequest::Sweep { .. });
+            let connector = if is_sweep { self.connector().await? } else { self.open_for_role(None).await? };
+            connector.capture(request, timeout).await
+        };
         self.bounded(Instant::now() + timeout, call).await
     }
 

@@ -48,6 +48,8 @@ struct Uses {
     workers: WorkerLayout,
     schemas: Vec<Schema>,
     missing: BTreeSet<SourceName>,
+    /// The materialized views that were offered.
+    stored: Vec<String>,
     obligations: Vec<TableObligation>,
     salt: Arc<[u8]>,
     /// The last change that decisions depend on.
@@ -75,6 +77,7 @@ impl PlanKey {
             workers: request.workers.clone(),
             schemas: read.collect(),
             missing: request.catalog.missing.clone(),
+            stored: request.catalog.stored.list_identities(),
             obligations: request.grant.obligations().to_vec(),
             salt: request.grant.salt().clone(),
             decided_since,
@@ -193,6 +196,7 @@ mod tests {
             workers: WorkerLayout::default(),
             schemas: Vec::new(),
             missing: BTreeSet::new(),
+            stored: Vec::new(),
             obligations: Vec::new(),
             salt: Arc::from([]),
             decided_since: Epoch(decided_since),

@@ -9,18 +9,19 @@
 
 use std::sync::Arc;
 
+use arrow::datatypes::{DataType, Field};
 use async_trait::async_trait;
 use greylag_protocol::{
     Epoch, SourceName,
     level::Level,
     messages::control::TableName,
-    schema::{Dialect, SourceSchema, TableSchema, WireSchema},
+    schema::{Dialect, LOGICAL_TYPE_MARK, SourceSchema, TableSchema, WireSchema},
     state::{ControlState, Input, InputOrigin, Organisation, Publication, Role, View},
 };
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
-use crate::NodeCtx;
+use crate::{NodeCtx, ports::planner::Catalog};
 
 /// A handle of `Role::Coordinator`.
 #[async_trait]
@@ -53,7 +54,28 @@ pub fn is_same_input(earlier: &Input, later: &Input) -> bool {
         && has_columns_in_place(earlier, &later.columns)
 }
 
-pub(super) async fn is_in_doubt(ctx: &NodeCtx, state: &ControlState, publication: &Publication) -> bool {
+/// Whether the views and tables behind stored rows still are what a catalog and this state have under their names.
+pub fn has_present_inputs(state: &ControlState, publication: &Publication, catalog: &Catalog) -> bool {
+    let is_present = |input: &Input| {
+        let schema = catalog.sources.values().find(|schema| schema.source.as_str() == input.table.source)?;
+        let table = find_table(schema, &input.table)?;
+        let columns = WireSchema(table.every_column());
+        let has_same_type = |name: &String| {
+            let [former, present] = [&input.columns, &columns].map(|of| of.0.field_with_name(name).ok());
+            former.map(describe_type) == present.map(describe_type)
+        };
+        let is_same_table = digest_table(state, schema, table)? == input.origin.as_ref()?.table;
+        Some(is_same_table && has_columns_in_place(input, &columns) && input.read.iter().all(has_same_type))
+    };
+    !has_changed_view(state, publication) && publication.inputs.iter().all(|input| is_present(input) == Some(true))
+}
+
+/// The logical type of an enum has its labels.
+fn describe_type(field: &Field) -> (&DataType, Option<&String>) {
+    (field.data_type(), field.metadata().get(LOGICAL_TYPE_MARK))
+}
+
+pub async fn is_in_doubt(ctx: &NodeCtx, state: &ControlState, publication: &Publication) -> bool {
     for input in &publication.inputs {
         let has_same_rules =
             input.origin.as_ref().is_some_and(|origin| origin.rules == digest_rules(state, &input.table));

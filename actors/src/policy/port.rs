@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep};
 
 pub use super::{
     inputs::{add_columns, is_restricted, is_stored},
-    origins::{CurrentSchemas, describe_origin, is_same_input, note_used_views},
+    origins::{CurrentSchemas, describe_origin, has_present_inputs, is_in_doubt, is_same_input, note_used_views},
     rehearsal::Rehearsal,
     sharing::{find_view_owner, is_private, report_ended_sharing, share_view},
     source_roles::RolePrivileges,
@@ -36,7 +36,6 @@ pub use super::{
 use super::{
     inputs::{copy_view_obligation, find_refusal, list_named_views, substitute_inputs},
     memories::add_owner_filter,
-    origins::is_in_doubt,
     sharing::is_view_owner,
     source_roles::{apply_grants, narrow_visibilities},
 };

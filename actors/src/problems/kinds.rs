@@ -51,6 +51,7 @@ list_kinds! {
     CertificateUnusable => "certificate_unusable", Warning;
     SourceDegraded => "source_degraded", Warning;
     ViewFailed => "view_failed", Warning;
+    ViewBehind => "view_behind", Warning;
     TriggerFailed => "trigger_failed", Warning;
     ContractBreached => "contract_breached", Warning;
     ContractUnchecked => "contract_unchecked", Warning;
@@ -60,6 +61,7 @@ list_kinds! {
     NodeStopping => "node_stopping", Notice;
     NoCoordinator => "no_coordinator", Notice;
     SourcePending => "source_pending", Notice;
+    WalUnlimited => "wal_unlimited", Notice;
     PoolPaused => "pool_paused", Notice;
     PoolWithoutWorker => "pool_without_worker", Notice;
     MixedReleases => "mixed_releases", Notice;

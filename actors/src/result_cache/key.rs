@@ -106,6 +106,7 @@ pub(crate) fn derive_key(inputs: &KeyInputs<'_>) -> Result<Cacheable, Uncacheabl
     let key = digest_value(&KeyFields {
         query,
         views: views.collect::<Result<_, _>>()?,
+        stored: references.catalog.stored.list_identities(),
         parameters,
         search_path: &options.search_path,
         time_zone: &options.time_zone,
@@ -125,6 +126,8 @@ struct KeyFields<'a, Zone> {
     query: [u8; 32],
     /// A digest of each nested view.
     views: Vec<Key>,
+    /// The materialized views whose rows may have stood for those of the tables.
+    stored: Vec<String>,
     parameters: Option<[Vec<u8>; 2]>,
     search_path: &'a [String],
     time_zone: &'a Zone,

@@ -1,4 +1,5 @@
-//! Compares a table, a view or the staged rows of a refresh with a contract. Only counts are kept, never rows.
+//! Compares a table, a view or the staged rows of a refresh with a contract. Only counts and the values of metrics are
+//! kept, never rows.
 
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use futures::TryStreamExt;
@@ -8,7 +9,7 @@ use greylag_protocol::{
     name::{self, quote_identifier},
     postgres::{ColumnType, precision_and_scale},
     sql::{Token, Tokens},
-    state::{Contract, Finding, PromiseKind, PromiseStatus, qualify_view},
+    state::{Contract, ContractMetric, Finding, Goal, PromiseKind, PromiseStatus, qualify_view},
 };
 
 use super::{
@@ -20,6 +21,7 @@ use crate::{NodeCtx, task::computed};
 
 const CHECKS_MAX: usize = 32;
 const CHECK_NAME_BYTES_MAX: usize = 100;
+const METRICS_MAX: usize = 8;
 const NO_FRESHNESS_COLUMN: &str = "`freshness` needs `freshness_column`, unless it is about a materialized view";
 
 /// The result of comparing rows with a contract.
@@ -49,6 +51,9 @@ pub async fn validate_contract(ctx: &NodeCtx, contract: &Contract) -> Result<()>
         };
         for (name, check) in &contract.checks {
             parse(&format!("check `{name}`"), &write_check(&contract, check))?;
+        }
+        for (name, metric) in &contract.metrics {
+            parse(&format!("metric `{name}`"), &metric.sql)?;
         }
         parse("`columns`", &write_promised_types(&contract))
     };
@@ -81,7 +86,25 @@ pub(super) async fn check_contract(statements: &JobStatements, contract: &Contra
         let verdict = Verdict::new(PromiseStatus::Failed, NO_FRESHNESS_COLUMN.to_owned());
         checked.findings.push(build_finding(PromiseKind::Freshness, None, Ok(verdict))?);
     }
+    for (name, metric) in &contract.metrics {
+        let value = statements.read_value(metric.sql.trim().trim_end_matches(';')).await;
+        let value_bits = value.as_ref().ok().and_then(|value| value.map(f64::to_bits));
+        let verdict = value.map(|value| judge_metric(metric, value));
+        checked
+            .findings
+            .push(Finding { value_bits, ..build_finding(PromiseKind::Metric, Some(name.clone()), verdict)? });
+    }
     Ok(checked)
+}
+
+fn judge_metric(metric: &ContractMetric, value: Option<f64>) -> Verdict {
+    match (metric.goal.as_deref().and_then(Goal::parse), value) {
+        (Some(goal), Some(value)) if !goal.is_met_by(value) => {
+            Verdict::new(PromiseStatus::Breached, format!("its value misses the goal `{goal}`"))
+        }
+        (Some(_), None) => Verdict::new(PromiseStatus::Breached, "it has no value".to_owned()),
+        _ => Verdict::KEPT,
+    }
 }
 
 /// Whether one promise is kept, and if not, why.
@@ -145,6 +168,18 @@ fn validate_fields(contract: &Contract) -> Result<()> {
     if contract.checks.len() > CHECKS_MAX || contract.checks.keys().any(|name| name.len() > CHECK_NAME_BYTES_MAX) {
         return refuse(&format!("it may have {CHECKS_MAX} checks, with names of {CHECK_NAME_BYTES_MAX} bytes"));
     }
+    let is_label = |name: &String| {
+        let has_plain_letters = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
+        has_plain_letters && (1..=CHECK_NAME_BYTES_MAX).contains(&name.len())
+    };
+    if contract.metrics.len() > METRICS_MAX || !contract.metrics.keys().all(is_label) {
+        return refuse(&format!(
+            "it may have {METRICS_MAX} metrics, with names of up to {CHECK_NAME_BYTES_MAX} small letters, digits and `_`"
+        ));
+    }
+    if contract.metrics.values().flat_map(|metric| &metric.goal).any(|goal| Goal::parse(goal).is_none()) {
+        return refuse(&format!("a `goal` must be {}", Goal::FORM));
+    }
     if contract.every_ms < INTERVAL_MS_MIN {
         return refuse("`check_every` must be at least 1 second");
     }
@@ -164,7 +199,7 @@ fn build_finding(kind: PromiseKind, name: Option<String>, verdict: Result<Verdic
         Err(error) if is_transient(&error) => return Err(error),
         Err(error) => Verdict::new(PromiseStatus::Failed, omit_values(error).to_string()),
     };
-    Ok(Finding { kind, name, status, detail })
+    Ok(Finding { kind, name, status, detail, value_bits: None })
 }
 
 /// Writes the quoted name of the contract's table.

@@ -19,10 +19,16 @@ pub const INTERVAL_MS_MIN: u64 = 1_000;
 /// The id of the scheduler's principal, and the name of its gateway in `system.queries`.
 pub(super) const SCHEDULER: &str = "scheduler";
 
+/// After a copy of a followed table, the next one waits so many times as long as that has taken, up to the limit.
+pub(super) const COPY_PAUSE_FACTOR: u64 = 4;
+pub(super) const COPY_PAUSE_MS_MAX: u64 = 3_600_000;
+
 /// The due time of a run that should begin immediately.
 const AT_ONCE: u64 = 0;
 /// Longest wait for the next run after a run has failed with a transient error.
 const RETRY_MS: u64 = 60_000;
+/// Shortest wait after any failed run of a view that follows a table.
+const FOLLOWER_RETRY_MS_MIN: u64 = 5_000;
 /// Shortest wait between two attempts to deliver a firing.
 const REDELIVERY_MS_MIN: u64 = 1_000;
 /// Longest wait between two attempts to deliver a firing.
@@ -46,6 +52,8 @@ pub(super) enum Job<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pool {
     Tables,
+    /// The refreshes of views that follow tables must not wait for long ones of other views either.
+    Followers,
     Triggers,
 }
 
@@ -139,6 +147,7 @@ impl Pool {
     pub(super) fn find(state: &ControlState, subject: &str) -> Self {
         match Job::find(state, subject) {
             Some(Job::Trigger { .. }) => Self::Triggers,
+            Some(Job::Refresh { view, .. }) if view.find_follower().is_some() => Self::Followers,
             Some(Job::Refresh { .. } | Job::Check { .. }) | None => Self::Tables,
         }
     }
@@ -147,7 +156,7 @@ impl Pool {
     pub(super) fn get_runs_max(self) -> usize {
         match self {
             Self::Tables => 2,
-            Self::Triggers => 8,
+            Self::Followers | Self::Triggers => 8,
         }
     }
 }
@@ -240,7 +249,13 @@ fn find_overdue_time(state: &ControlState, subject: &str, schedule: &Schedule, n
 /// nothing yet, is also due when an upstream view has published new rows.
 fn find_refresh_time(state: &ControlState, view: &View, schedule: &Schedule, last: &EndedRun) -> Option<u64> {
     let how = view.materialized.as_ref()?;
-    let by_interval = how.every_ms.map(|every_ms| last.began_unix_ms + every_ms);
+    // A failed run may have copied the whole table, which its database should not have to serve without a pause.
+    if let Some(error) = last.error.as_ref().filter(|_| how.following.is_some()) {
+        let took_ms = last.ended_unix_ms.saturating_sub(last.began_unix_ms);
+        let pause_ms = if is_transient(error) { took_ms } else { took_ms.saturating_mul(COPY_PAUSE_FACTOR) };
+        return Some(last.ended_unix_ms + pause_ms.clamp(FOLLOWER_RETRY_MS_MIN, COPY_PAUSE_MS_MAX));
+    }
+    let by_interval = how.find_interval_ms().map(|every_ms| last.began_unix_ms + every_ms);
     let by_time_of_day = how.find_time_after(last.began_unix_ms);
     let follows_upstream = !how.is_scheduled() || schedule.published.is_none();
     let is_behind = follows_upstream
@@ -458,6 +473,28 @@ mod tests {
             change(state.schedules.get_mut(&up).unwrap());
             assert_eq!([&up, &down].map(|name| find_due_time(&state, name, &state.schedules[name])), due);
             assert_eq!(awaits_upstream(&state, &down, &state.schedules[&down], 2000), waits, "{due:?}");
+        }
+    }
+
+    #[test]
+    fn a_view_that_follows_a_table_pauses_after_a_failure() {
+        let mut state = ControlState::default();
+        add_view(
+            &mut state,
+            "copy",
+            "",
+            Some(Materialization { following: Some(Default::default()), ..Materialization::default() }),
+        );
+        for (error, took_ms, due) in [
+            (None, 500, 2_000),
+            (Some(ErrorCode::NoEdge), 500, 6_500),
+            (Some(ErrorCode::NoEdge), 10_000, 21_000),
+            (Some(ErrorCode::ValueOutOfRange), 10_000, 51_000),
+        ] {
+            let mut schedule = build_schedule();
+            schedule.last.as_mut().unwrap().ended_unix_ms = 1_000 + took_ms;
+            error.into_iter().for_each(|code| fail(&mut schedule, code));
+            assert_eq!(find_due_time(&state, &qualify_view("copy"), &schedule), Some(due), "{error:?}");
         }
     }
 

@@ -10,13 +10,13 @@ use ring::digest::{SHA256, digest};
 
 use super::{
     core::{Upstream, list_upstream},
-    increment::{Key, choose_key, find_growing},
     inputs::{list_inputs, take_fingerprint},
+    keys::{Key, choose_key, find_growing},
     statements::JobStatements,
 };
 use crate::{
     coordinator::query::{Findings, planning::Prepared},
-    policy::port::note_used_views,
+    policy::port::{is_same_input, note_used_views},
     ports::planner::Growth,
 };
 
@@ -33,6 +33,17 @@ pub(super) struct Definition<'a> {
     pub fingerprint: String,
     /// See [`Publication::basis`].
     pub basis: String,
+    pub prepared: Prepared,
+}
+
+impl Definition<'_> {
+    /// Returns whether published rows are those of the same query over the same tables.
+    pub(super) fn has_computed(&self, published: &Publication) -> bool {
+        let mut inputs = published.inputs.iter().zip(&self.inputs);
+        published.stored.fingerprint == self.fingerprint
+            && published.basis == self.basis
+            && inputs.all(|(earlier, later)| is_same_input(earlier, later))
+    }
 }
 
 /// A materialized view that the query reads.
@@ -77,7 +88,7 @@ pub(super) async fn define_rows<'a>(
         None => (None, Growth::default(), choose_key(&columns, how, None)?),
     };
     let basis = digest_basis(&upstream, &growth);
-    Ok(Definition { how, sql, columns, growing, key, inputs, fingerprint, basis })
+    Ok(Definition { how, sql, columns, growing, key, inputs, fingerprint, basis, prepared })
 }
 
 pub(super) fn report_conflict() -> MeshError {

@@ -12,7 +12,7 @@ use std::{
 use greylag_protocol::{
     messages::{table_step::TableStep, write::WriteStep},
     name::TableName,
-    state::{ControlState, Role},
+    state::{ControlState, FOLLOWED_RETENTION_MAX, Role},
 };
 use tokio::time::{Instant, sleep};
 
@@ -102,7 +102,12 @@ fn list_expiring(state: &ControlState) -> Vec<Expiring> {
     };
     let of_views = state.schedules.iter().filter_map(|(subject, schedule)| {
         let published = schedule.published.as_ref().map_or(u64::MAX, |published| published.stored.number);
-        describe(state.find_materialized(subject)?.name_storage()?, published, false)
+        let view = state.find_materialized(subject)?;
+        let mut expiring = describe(view.name_storage()?, published, false)?;
+        if view.find_follower().is_some() {
+            expiring.retention = expiring.retention.min(FOLLOWED_RETENTION_MAX);
+        }
+        Some(expiring)
     });
     let in_use = state.written.folders.iter().filter(|(_, folder)| folder.expires_unix_ms.is_none());
     let of_statements = in_use.filter_map(|(name, folder)| {

@@ -1,98 +1,19 @@
 //! Decides which stored rows of a materialized view stay in a refresh, and which rows its query has to return for that.
 
-use arrow::{
-    datatypes::{DataType, Field, Schema},
-    temporal_conversions::timestamp_us_to_datetime,
-};
-use greylag_ports::logical_type::{LogicalType, Rules};
+use arrow::{datatypes::DataType, temporal_conversions::timestamp_us_to_datetime};
 use greylag_protocol::{
-    MeshError, Result,
     duration::DAY_MS,
-    messages::write::{Merge, Staging, check_storable},
+    messages::write::{Merge, Staging},
     name::quote_identifier,
     schema::WireSchema,
-    state::{ControlState, Extent, LookBack, Materialization, OpenRun, Publication, StoredVersion},
+    state::{ControlState, Extent, LookBack, OpenRun, Publication, StoredVersion},
 };
 
 use super::definition::Definition;
-use crate::{policy::port::is_same_input, ports::planner::Growth};
 
 /// The earliest time that SQL can name without an era, 0001-01-01, in days since 1970.
 const FIRST_DAY: i64 = -719_162;
 const DAY_MICROS: i64 = DAY_MS as i64 * 1_000;
-
-/// The columns by which a new row replaces a stored one.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Key {
-    positions: Vec<usize>,
-    /// Whether only the view's declaration says that they are unique.
-    is_declared: bool,
-}
-
-/// Checks that a view's columns can be stored, and returns the position of the column that `INCREMENTAL BY` names.
-///
-/// Fails with GL3006 for a type that Delta lacks, and with GL6002 for a repeated name or a setting that does not fit.
-pub fn find_growing(columns: &Schema, how: &Materialization) -> Result<Option<usize>> {
-    check_storable(columns, &how.partition_by)?;
-    let Some(name) = &how.incremental_by else {
-        return if how.look_back.is_some() { refuse("LOOK BACK needs INCREMENTAL BY") } else { Ok(None) };
-    };
-    let Some((position, field)) = columns.column_with_name(name).filter(|(_, field)| can_grow(field.data_type()))
-    else {
-        return refuse(format!(
-            "INCREMENTAL BY `{name}`: the view has no integer, date or timestamp column of this name"
-        ));
-    };
-    match (how.look_back, field.data_type().is_integer()) {
-        (Some(LookBack::Milliseconds(_)), true) => refuse(format!("LOOK BACK takes a number for the integer `{name}`")),
-        (Some(LookBack::Count(1..)), false) => refuse(format!("LOOK BACK takes a time such as `1 hour` for `{name}`")),
-        _ => Ok(Some(position)),
-    }
-}
-
-/// Returns the view's declared key, or else one that its query implies. An incremental view passes the position of its
-/// growing column and what is known of that. Fails with GL6002 if no key makes its increments right.
-pub fn choose_key(columns: &Schema, how: &Materialization, increments: Option<(usize, &Growth)>) -> Result<Key> {
-    let mut declared = Vec::new();
-    for name in &how.unique_key {
-        match columns.column_with_name(name) {
-            Some((position, _)) if declared.contains(&position) => {
-                return refuse(format!("UNIQUE KEY names `{name}` twice"));
-            }
-            Some((position, field)) if can_identify(field) => declared.push(position),
-            Some(_) => {
-                return refuse(format!("UNIQUE KEY `{name}`: equal values of its type can differ; cast it to text"));
-            }
-            None => return refuse(format!("UNIQUE KEY `{name}`: the view has no column of this name")),
-        }
-    }
-    let Some((growing, growth)) = increments else {
-        return Ok(Key { is_declared: !declared.is_empty(), positions: declared });
-    };
-    let name = columns.field(growing).name();
-    let is_usable = |key: &&Vec<usize>| !key.is_empty() && key.iter().all(|at| can_identify(columns.field(*at)));
-    let key = if !declared.is_empty() {
-        Key { positions: declared, is_declared: true }
-    } else if growth.keys.iter().any(|key| key.contains(&growing)) {
-        // A row whose key has the growing column never moves to another value of that column.
-        Key::default()
-    } else {
-        Key { positions: growth.keys.iter().find(is_usable).cloned().unwrap_or_default(), is_declared: false }
-    };
-    let moves_rows = !key.positions.is_empty() && !key.positions.contains(&growing);
-    if growth.needs_key && !moves_rows {
-        return refuse(format!(
-            "INCREMENTAL BY `{name}`: it is the maximum of a group, so the view needs the group's columns as its key"
-        ));
-    }
-    if growth.has_window && moves_rows {
-        return refuse(format!(
-            "INCREMENTAL BY `{name}`: a row that its key replaces would change the window functions of old rows; if \
-             rows never change, declare a UNIQUE KEY that includes `{name}`"
-        ));
-    }
-    Ok(key)
-}
 
 /// Describes the write of a run. `can_merge` says whether the edge knows more than to replace rows from a value on.
 pub(super) fn plan_staging(
@@ -144,11 +65,7 @@ pub(super) fn write_query(definition: &Definition<'_>, staging: &Staging) -> Str
 /// An increment is added only to the published version, and only if the present definition has computed that from the
 /// same tables. The latest version is another one if somebody else has written to the table.
 fn can_extend(definition: &Definition<'_>, stored: &StoredVersion, published: &Publication) -> bool {
-    let mut inputs = published.inputs.iter().zip(&definition.inputs);
-    stored.name == published.stored.name
-        && stored.fingerprint == definition.fingerprint
-        && published.basis == definition.basis
-        && inputs.all(|(earlier, later)| is_same_input(earlier, later))
+    stored.name == published.stored.name && definition.has_computed(published)
 }
 
 /// Returns the value from which rows are computed again, or `None` if it lies before all values of its type. Values are
@@ -181,33 +98,6 @@ fn write_literal(data_type: &DataType, value: i64) -> String {
 
 fn is_api(state: &ControlState, source: &str) -> bool {
     state.sources.values().any(|known| known.spec.name.as_str() == source && known.spec.kind == "rest")
-}
-
-fn can_grow(data_type: &DataType) -> bool {
-    data_type.is_integer() || matches!(data_type, DataType::Date32 | DataType::Timestamp(..))
-}
-
-/// Whether two values of a column are equal only if they are stored alike.
-fn can_identify(field: &Field) -> bool {
-    let data_type = field.data_type();
-    let compares_loosely = LogicalType::read_mark(field).is_some_and(|logical_type| {
-        !matches!(
-            logical_type.rules,
-            Rules::Uuid
-                | Rules::MariaDbUuid
-                | Rules::Enum(_)
-                | Rules::MySqlEnum(_)
-                | Rules::Opaque { is_canonical: true }
-        )
-    });
-    !(data_type.is_floating()
-        || data_type.is_nested()
-        || matches!(data_type, DataType::Interval(_))
-        || compares_loosely)
-}
-
-fn refuse<T>(message: impl Into<String>) -> Result<T> {
-    Err(MeshError::invalid_resource(message.into()))
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@
 //! |---|---|
 //! | `core` | defines `Job`, and decides when a run is due and which node claims it |
 //! | `claims` | claims this node's due runs, and starts a task for each |
-//! | `run`, `report` | attempt one run, and record its result in the log |
-//! | `definition`, `inputs`, `increment` | plan a view's query, note its tables, and decide which stored rows stay |
+//! | `run`, `report`, `run_lineage` | attempt one run, record its result in the log, and tell OpenLineage of it |
+//! | `definition`, `inputs`, `keys`, `increment` | plan a view's query, note its tables, and decide which stored rows stay |
+//! | `follow`, `slots` | read the changes of a followed table, and drop the slots that hold too much or serve no view |
 //! | `refresh`, `table` | write a view's rows exactly once |
 //! | `expiry` | has replaced files deleted when their retention ends |
 //! | `checks` | compares a table with its contract |
@@ -21,11 +22,15 @@ mod claims;
 pub(super) mod core;
 mod definition;
 mod expiry;
+mod follow;
 mod increment;
 mod inputs;
+mod keys;
 mod refresh;
 mod report;
 mod run;
+mod run_lineage;
+mod slots;
 mod statements;
 mod table;
 mod triggers;
@@ -35,7 +40,9 @@ pub(super) use self::{
     claims::keep_schedules,
     core::INTERVAL_MS_MIN,
     expiry::expire_files,
-    increment::{choose_key, find_growing},
+    follow::describe_followed,
+    keys::{choose_key, find_growing},
+    slots::{keep_slots, name_slot, sweep_source},
     table::erase_table,
     triggers::validate_trigger,
 };

@@ -17,8 +17,8 @@ use greylag_protocol::{
     name::TableName,
     schema::WireSchema,
     state::{
-        Command, Contract, ControlState, Input, OpenRun, PromiseStatus, Publication, RunCommand, StoredVersion, View,
-        qualify_view,
+        Capture, Command, Contract, ControlState, Input, OpenRun, PromiseStatus, Publication, RunCommand,
+        StoredVersion, View, qualify_view,
     },
 };
 
@@ -26,13 +26,21 @@ use super::{
     checks::{CheckedContract, check_contract},
     core::list_upstream,
     definition::{Definition, define_rows, report_conflict},
+    follow::Round,
     increment::{plan_staging, write_query},
     inputs::{check_unrestricted, list_inputs, list_logical_types},
     report::Report,
     statements::JobStatements,
     table::StoredTable,
 };
-use crate::{NodeCtx, coordinator::query::Query, policy::port::is_same_input, ports::edge::refuse_writing};
+use crate::{
+    NodeCtx, coordinator::query::Query, lineage::Output, policy::port::is_same_input, ports::edge::refuse_writing,
+};
+
+/// The number of versions after which the table of a view that follows a table is cleaned.
+const CLEANING_EVERY: u64 = 10;
+/// The longest time without news after which such a view has its contract checked, and the views that read it refreshed.
+const QUIET_MS_MAX: u64 = 60_000;
 
 /// Refreshes the view. If the new rows breach the contract, the report has the findings and publishes nothing.
 pub(super) async fn refresh_view(
@@ -51,16 +59,34 @@ pub(super) async fn refresh_view(
     let published = state.find_publication(&table_name);
     let definition = define_rows(statements, state, view).await?;
 
+    let mut round = None;
+    if let Some(follower) = view.find_follower() {
+        round = Some(Box::pin(Round::begin(statements, follower, &definition, published, run)).await?);
+    }
+    let quiet_progress = round.as_ref().and_then(Round::find_quiet_progress);
+    if let Some(report) =
+        quiet_progress.and_then(|capture| renew_publication(state, view, contract, &definition, capture, run))
+    {
+        return Ok(report);
+    }
+
     let mut stored = table.open(WireSchema(definition.columns.clone())).await?;
     check_not_overtaken(&stored, &definition, run)?;
     // An earlier attempt at this run may have committed and then failed. Its version is checked and published as it is.
     let has_committed = stored.run == run.id;
-    let mut staged = None;
-    if !has_committed {
-        let can_merge = table.can_merge().await? || definition.how.level() == Level::WRITES;
-        let staging = plan_staging(state, &definition, &stored, published, run, can_merge);
-        staged = stage_rows(statements, &table, &definition, staging).await?;
-    }
+    let (staged, capture) = match round {
+        round if has_committed => (None, round.map(|round| round.get_progress())),
+        Some(round) => {
+            Box::pin(round.stage_rows(&table, &stored)).await.map(|(staged, capture)| (staged, Some(capture)))?
+        }
+        None => {
+            let can_merge = table.can_merge().await? || definition.how.level() == Level::WRITES;
+            let staging = plan_staging(state, &definition, &stored, published, run, can_merge);
+            (stage_rows(statements, &table, &definition, staging).await?, None)
+        }
+    };
+    // A view that follows a table runs each second, so it is cleaned and described less often.
+    let is_routine = capture.as_ref().is_some_and(|capture| capture.copied_unix_ms < run.began_unix_ms);
 
     // An error of the check is returned only after the files have been cleaned up.
     let checked = check_version(statements, contract, &table_name, staged.as_ref().unwrap_or(&stored.name)).await;
@@ -75,14 +101,17 @@ pub(super) async fn refresh_view(
         None => {}
     }
     // Statements read the formerly published version until the end of this run is in the log.
-    table.clean(published.map_or(stored.number, |published| published.stored.number)).await;
+    let served = published.map_or(stored.number, |published| published.stored.number);
+    if !is_routine || served / CLEANING_EVERY != stored.number / CLEANING_EVERY {
+        table.clean(served).await;
+    }
 
     let CheckedContract { findings, newest_unix_ms } = checked?;
     if !may_publish {
         if let Some(published) = published {
             withdraw_if_breached(statements, view, contract, &published.stored, run).await?;
         }
-        return Ok(Report { findings, published: None });
+        return Ok(Report { findings, ..Report::default() });
     }
     let (stored, rewritten_by) = match published {
         Some(published) if !is_news && published.stored.name == stored.name => {
@@ -92,6 +121,12 @@ pub(super) async fn refresh_view(
         _ => (stored, None),
     };
     let has_freshness_column = contract.is_some_and(|contract| contract.freshness_column.is_some());
+    let mut output = None;
+    if ctx.lineage.is_reported() && !is_routine {
+        let names = definition.columns.fields().iter().map(|field| field.name());
+        let lineage = statements.trace_lineage(&definition.prepared).await.unwrap_or_default().name_columns(0, names);
+        output = Some(Output { table: table_name.clone(), columns: definition.columns.clone(), lineage });
+    }
     let mut publication = Publication {
         // The log assigns the sequence number.
         sequence: 0,
@@ -101,14 +136,42 @@ pub(super) async fn refresh_view(
         published_unix_ms: ctx.environment.clock.unix_ms(),
         basis: definition.basis,
         rewritten_by: rewritten_by.or(Some(run.id)),
+        read_unix_ms: find_input_time(state, view, run),
+        capture,
     };
     // Nodes of earlier releases would drop these fields, and their copies of the state would differ.
     if state.level < Level::WRITES {
         publication.basis.clear();
         publication.rewritten_by = None;
+        publication.read_unix_ms = None;
         publication.stored.only_grew = false;
     }
-    Ok(Report { findings, published: Some(publication) })
+    Ok(Report { findings, published: Some(publication), output })
+}
+
+/// Publishes the same rows again for a followed table that has no news, without asking the lake or checking the contract.
+/// Returns `None` if that is due nevertheless.
+fn renew_publication(
+    state: &ControlState,
+    view: &View,
+    contract: Option<&Contract>,
+    definition: &Definition<'_>,
+    capture: Capture,
+    run: OpenRun,
+) -> Option<Report> {
+    let schedule = state.schedules.get(&qualify_view(&view.name))?;
+    let last = schedule.last.as_ref().filter(|last| last.error.is_none())?;
+    let mut publication = schedule.published.clone()?;
+    if run.began_unix_ms.abs_diff(publication.published_unix_ms) >= QUIET_MS_MAX {
+        return None;
+    }
+    if contract.is_none_or(|contract| contract.freshness_column.is_none()) {
+        publication.fresh_unix_ms = Some(run.began_unix_ms);
+    }
+    publication.inputs.clone_from(&definition.inputs);
+    publication.read_unix_ms = Some(run.began_unix_ms);
+    publication.capture = Some(capture);
+    Some(Report { findings: last.findings.clone(), published: Some(publication), output: None })
 }
 
 /// Checks the contract in a session for which the view and its table have this version, by whatever name a check reads
@@ -220,4 +283,11 @@ fn find_read_time(state: &ControlState, view: &View, run: OpenRun) -> u64 {
         .iter()
         .filter_map(|upstream| upstream.schedule.published.as_ref()?.fresh_unix_ms)
         .fold(run.began_unix_ms, u64::min)
+}
+
+/// See [`Publication::read_unix_ms`].
+fn find_input_time(state: &ControlState, view: &View, run: OpenRun) -> Option<u64> {
+    list_upstream(state, view).iter().try_fold(run.began_unix_ms, |earliest, upstream| {
+        Some(earliest.min(upstream.schedule.published.as_ref()?.read_unix_ms?))
+    })
 }

@@ -1,11 +1,13 @@
 //! The result of a run, and the form in which it enters the Raft log.
 //!
-//! INVARIANT: the log and its backups contain no values of rows.
+//! INVARIANT: the log and its backups contain no values of rows, but those that the metrics of contracts publish.
 
 use greylag_protocol::{
     ErrorCode, MeshError,
     state::{Finding, Publication},
 };
+
+use crate::lineage::Output;
 
 /// Longest message of an error or a finding in the log.
 const MESSAGE_CHARS_MAX: usize = 400;
@@ -17,6 +19,8 @@ pub(super) struct Report {
     pub findings: Vec<Finding>,
     /// The version of a materialized view that statements should read from now on.
     pub published: Option<Publication>,
+    /// The stored table, if the node reports lineage.
+    pub output: Option<Output>,
 }
 
 impl Report {
@@ -49,6 +53,6 @@ pub(super) fn shorten_finding(finding: Finding) -> Finding {
     Finding { detail: finding.detail.as_deref().map(shorten), ..finding }
 }
 
-fn shorten(message: &str) -> String {
+pub(super) fn shorten(message: &str) -> String {
     message.chars().take(MESSAGE_CHARS_MAX).collect()
 }

@@ -13,6 +13,7 @@ use super::{
     core::Job,
     refresh::refresh_view,
     report::{Report, omit_values, shorten_error, shorten_finding},
+    run_lineage::RunLineage,
     statements::JobStatements,
     triggers::run_trigger,
 };
@@ -27,13 +28,17 @@ const PROPOSAL_PAUSE: Duration = Duration::from_millis(500);
 
 /// Returns once the log has accepted the end of the run.
 pub(super) async fn carry_out(ctx: Arc<NodeCtx>, subject: String, run: OpenRun) {
-    let outcome = repeat_attempts(&ctx, &subject, run).await;
+    let described = RunLineage::begin(&ctx, &subject, run);
+    let mut outcome = repeat_attempts(&ctx, &subject, run).await;
     let error = match &outcome {
         Ok(report) => find_failure(&ctx.mesh.state(), &subject, report),
         Err(error) => Some(omit_values(error.clone())),
     };
     metrics::count_run(error.as_ref().map(|error| error.code));
-    let Report { findings, published } = outcome.unwrap_or_default();
+    if let Some(described) = described {
+        described.end(&ctx, outcome.as_mut().ok().and_then(|report| report.output.take()), error.as_ref());
+    }
+    let Report { findings, published, .. } = outcome.unwrap_or_default();
     let ended = EndedRun {
         id: run.id,
         began_unix_ms: run.began_unix_ms,
@@ -82,7 +87,7 @@ async fn attempt_job(ctx: &Arc<NodeCtx>, state: &ControlState, job: Job<'_>, run
         Job::Refresh { view, contract } => refresh_view(&statements, state, view, contract, run).await,
         Job::Check { contract } => {
             let checked = check_contract(&statements, contract).await?;
-            Ok(Report { findings: checked.findings, published: None })
+            Ok(Report { findings: checked.findings, ..Report::default() })
         }
         Job::Trigger { trigger, outbox } => {
             run_trigger(&statements, trigger, outbox, run).await?;

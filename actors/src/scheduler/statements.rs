@@ -5,12 +5,13 @@ use std::{sync::Arc, time::Duration};
 use arrow::{
     array::AsArray,
     compute::cast,
-    datatypes::{DataType, Int64Type},
+    datatypes::{DataType, Float64Type, Int64Type},
 };
 use futures::TryStreamExt;
 use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     MeshError, Result,
+    lineage::QueryLineage,
     name::TableName,
     principal::Principal,
     repair::RepairMode,
@@ -46,6 +47,7 @@ impl JobStatements {
             repair: RepairMode::Off,
             delivery: Delivery::Eager,
             skips_cache: true,
+            skips_rewriting: true,
             ..SessionOptions::default()
         };
         let session =
@@ -94,9 +96,7 @@ impl JobStatements {
         if grant.obligations().iter().all(|obligation| obligation.masks.is_empty()) {
             return Ok(plan.reads().map(<[_]>::to_vec));
         }
-        let mut obligations = grant.obligations().to_vec();
-        obligations.iter_mut().for_each(|obligation| obligation.masks.clear());
-        let unmasked = grant.clone().with_obligations(obligations, grant.salt().clone());
+        let unmasked = grant.lift_masks();
         let request = planning::request(&self.service.coordinator().await?, &self.session, references, &unmasked);
         let engine = self.ctx().engine.clone();
         // The plan is never run.
@@ -111,6 +111,10 @@ impl JobStatements {
         let engine = self.ctx().engine.clone();
         let tracing = async move { engine.trace_growth(&request, column) };
         computed(&self.ctx().computing, Cores::One, "planning", (), tracing).await
+    }
+
+    pub(super) async fn trace_lineage(&self, prepared: &Prepared) -> Result<QueryLineage> {
+        self.service.trace_lineage(&self.session, &prepared.references, &prepared.grant, None).await
     }
 
     /// Starts a statement. The findings of the returned query say which tables and columns it reads.
@@ -137,5 +141,20 @@ impl JobStatements {
             number = number.or(column.as_primitive::<Int64Type>().iter().flatten().next());
         }
         Ok(number)
+    }
+
+    /// Runs a query that returns at most one row with one number. Fails with GL6002 for any other.
+    pub(super) async fn read_value(&self, sql: &str) -> Result<Option<f64>> {
+        let RunningStatement { schema, batches, .. } =
+            self.read_rows(&format!("SELECT * FROM ({sql}\n) AS metric LIMIT 2")).await?;
+        let batches: Vec<_> = batches.try_collect().await?;
+        let refuse = || MeshError::invalid_resource("its query must return one number");
+        let has_number = matches!(&schema.fields()[..], [only] if only.data_type().is_numeric());
+        if !has_number || batches.iter().map(|batch| batch.num_rows()).sum::<usize>() > 1 {
+            return Err(refuse());
+        }
+        let Some(batch) = batches.iter().find(|batch| batch.num_rows() > 0) else { return Ok(None) };
+        let values = cast(batch.column(0), &DataType::Float64).map_err(|_| refuse())?;
+        Ok(values.as_primitive::<Float64Type>().iter().flatten().next())
     }
 }

@@ -42,6 +42,7 @@ impl Features for Neighbours {
                 biased;
                 () = scheduler::keep_schedules(ctx.clone()) => {}
                 () = scheduler::expire_files(ctx.clone()) => {}
+                () = scheduler::keep_slots(ctx.clone()) => {}
                 () = writes::keep_tidy(ctx) => {}
             }
         })

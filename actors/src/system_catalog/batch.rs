@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::array::{
-    ArrayRef, BooleanBuilder, StringBuilder, TimestampMillisecondBuilder, UInt32Builder, UInt64Builder,
+    ArrayRef, BooleanBuilder, Float64Builder, StringBuilder, TimestampMillisecondBuilder, UInt32Builder, UInt64Builder,
 };
 use greylag_protocol::{MeshError, Result};
 
@@ -41,6 +41,7 @@ enum ColumnBuilder {
     Count(UInt64Builder),
     Small(UInt32Builder),
     Flag(BooleanBuilder),
+    Real(Float64Builder),
     Time(TimestampMillisecondBuilder),
 }
 
@@ -50,6 +51,7 @@ impl ColumnBuilder {
             Kind::Text => Self::Text(StringBuilder::new()),
             Kind::Count => Self::Count(UInt64Builder::new()),
             Kind::Small => Self::Small(UInt32Builder::new()),
+            Kind::Real => Self::Real(Float64Builder::new()),
             Kind::Flag => Self::Flag(BooleanBuilder::new()),
             Kind::Time => Self::Time(TimestampMillisecondBuilder::new().with_data_type(kind.arrow())),
         }
@@ -64,6 +66,8 @@ impl ColumnBuilder {
             (Self::Count(builder), Cell::Null) => builder.append_null(),
             (Self::Small(builder), Cell::Small(value)) => builder.append_value(value),
             (Self::Small(builder), Cell::Null) => builder.append_null(),
+            (Self::Real(builder), Cell::Real(value)) => builder.append_value(value),
+            (Self::Real(builder), Cell::Null) => builder.append_null(),
             (Self::Flag(builder), Cell::Flag(value)) => builder.append_value(value),
             (Self::Flag(builder), Cell::Null) => builder.append_null(),
             (Self::Time(builder), Cell::Time(UnixMs(value))) => builder.append_value(value as i64),
@@ -78,6 +82,7 @@ impl ColumnBuilder {
             Self::Text(mut builder) => Arc::new(builder.finish()),
             Self::Count(mut builder) => Arc::new(builder.finish()),
             Self::Small(mut builder) => Arc::new(builder.finish()),
+            Self::Real(mut builder) => Arc::new(builder.finish()),
             Self::Flag(mut builder) => Arc::new(builder.finish()),
             Self::Time(mut builder) => Arc::new(builder.finish()),
         }

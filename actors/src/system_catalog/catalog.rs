@@ -162,24 +162,25 @@ declare_table! {
 }
 
 declare_table! {
-    /// Each row is an edge in one [graph](catalog.md#relations) of sources, tables, views, dashboards, terms and
-    /// readers. It leads from what is used to what uses it, and the reader may know of both ends.
+    /// Each row is an edge in one [graph](catalog.md#relations) of sources, tables, columns, views, dashboards,
+    /// terms and readers. It leads from what is used to what uses it, and the reader may know of both ends.
     RELATIONS = "relations";
 
     struct RelationsRow {
-        /// The kind of object at which the edge begins: `source`, `table`, `view`, `system` or `term`.
+        /// The kind of object at which the edge begins: `source`, `table`, `view`, `system`, `column` or `term`.
         from_kind: &'static str,
         /// The full name of the object at which the edge begins.
         from_name: String,
-        /// The kind of edge: `contains`, `referenced by`, `feeds`, `shown in`, `describes` or `read by`. Only
-        /// administrators see who else has read a table.
+        /// The kind of edge: `contains`, `referenced by`, `feeds`, `flows into`, `shown in`, `describes` or `read by`.
+        /// Only administrators see who else has read a table.
         relation: &'static str,
-        /// The kind of object at which the edge ends: `source`, `table`, `view`, `system`, `dashboard` or `principal`.
+        /// The kind of object at which the edge ends: `source`, `table`, `view`, `system`, `column`, `dashboard` or
+        /// `principal`.
         to_kind: &'static str,
         /// The full name of the object at which the edge ends.
         to_name: String,
-        /// The columns of a foreign key, the column that a term describes, or the organisation of a principal. It is
-        /// NULL for other edges.
+        /// The columns of a foreign key, the column that a term describes, the organisation of a principal, or whether
+        /// a column is `copied`, `computed` or `aggregated`. It is NULL for other edges.
         detail: Option<String>,
         /// The time of the principal's latest read in the history, to within an hour. It is NULL unless `relation` is
         /// `read by`.

@@ -13,6 +13,8 @@ pub enum Kind {
     Flag,
     /// A timestamp in UTC, with milliseconds.
     Time,
+    /// A floating-point number of 64 bits.
+    Real,
 }
 
 impl Kind {
@@ -21,6 +23,7 @@ impl Kind {
             Self::Text => DataType::Utf8,
             Self::Count => DataType::UInt64,
             Self::Small => DataType::UInt32,
+            Self::Real => DataType::Float64,
             Self::Flag => DataType::Boolean,
             Self::Time => DataType::Timestamp(TimeUnit::Millisecond, Some("UTC".into())),
         }
@@ -43,6 +46,7 @@ pub enum Cell<'a> {
     Small(u32),
     Flag(bool),
     Time(UnixMs),
+    Real(f64),
 }
 
 /// A Rust type that a field of a row can have. It determines the type and the nullability of the column.
@@ -82,6 +86,14 @@ impl Value for u32 {
 
     fn to_cell(&self) -> Cell<'_> {
         Cell::Small(*self)
+    }
+}
+
+impl Value for f64 {
+    const KIND: Kind = Kind::Real;
+
+    fn to_cell(&self) -> Cell<'_> {
+        Cell::Real(*self)
     }
 }
 

@@ -45,12 +45,26 @@ declare_table! {
         unique_key: Option<String>,
         /// The partition columns of the storage table. It is NULL if the table has none.
         partition_by: Option<String>,
+        /// The greatest age at which statements use the rows [unasked](rewriting.md). It is NULL if they never do.
+        usable_within: Option<String>,
+        /// The age of the published rows: they have all that their inputs had so long ago. It is NULL if that is not
+        /// known.
+        lag_ms: Option<u64>,
+        /// The replication slot of a view that [follows a table](following.md). It is NULL for other views, and if
+        /// the reader does not manage the view.
+        slot: Option<String>,
+        /// The bytes of WAL that the slot has held in the last successful refresh. It is NULL if `copied` is.
+        wal_bytes: Option<u64>,
+        /// The time at which the last copy of the whole table ended. It is NULL before the first, and if `slot` is.
+        copied: Option<UnixMs>,
+        /// The reason for that copy. It is NULL if `copied` is.
+        copy_reason: Option<String>,
     }
 }
 
 declare_table! {
     /// Each row is one promise of a [contract](contracts.md) that the reader manages, or whose table it may know of.
-    /// For a check, it must be allowed to see every value of that table.
+    /// For a check or a metric, it must be allowed to see every value of that table.
     CONTRACTS = "contracts";
 
     struct ContractsRow {
@@ -58,9 +72,9 @@ declare_table! {
         name: String,
         /// The contact that the contract names. It is NULL if there is none.
         owner: Option<String>,
-        /// The kind of promise: `columns`, `check` or `freshness`.
+        /// The kind of promise: `columns`, `check`, `freshness` or `metric`.
         kind: &'static str,
-        /// The name of the check. It is NULL for other kinds of promise.
+        /// The name of the check or the metric. It is NULL for other kinds of promise.
         check_name: Option<String>,
         /// The state of the promise: `unchecked`, `kept`, `drifted` (the table has further columns), `breached`, or
         /// `failed` (the check could not run).
@@ -70,6 +84,8 @@ declare_table! {
         detail: Option<String>,
         /// The time at which the last run ended. It is NULL before the first one.
         checked: Option<UnixMs>,
+        /// The value of the metric. It is NULL if it has none, and for other kinds of promise.
+        value: Option<f64>,
     }
 }
 

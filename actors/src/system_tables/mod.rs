@@ -25,6 +25,7 @@ mod scheduled;
 mod sources;
 mod statements;
 mod usage;
+mod view_lineage;
 mod written;
 
 pub use self::scan::Tables;

@@ -1,5 +1,5 @@
-//! Makes the rows of `system.relations`: one graph of sources, tables, keys, views, dashboards, terms and readers. An
-//! edge leads from what is used to what uses it.
+//! Makes the rows of `system.relations`: one graph of sources, tables, columns, keys, views, dashboards, terms and
+//! readers. An edge leads from what is used to what uses it.
 //!
 //! INVARIANT: the reader may know of both ends of every edge. Only administrators see who else has read a table.
 
@@ -12,6 +12,7 @@ use arrow::array::RecordBatch;
 use futures::TryStreamExt;
 use greylag_protocol::{
     Result,
+    lineage::Lineage,
     messages::{
         control::{Action, TableName},
         history::{Selection, Span},
@@ -20,15 +21,18 @@ use greylag_protocol::{
     owner::Owner,
     principal::Principal,
     state::{ControlState, ViewQuery},
+    statement::Session,
 };
 
 use super::{
     dashboards::{list_dashboards, may_show},
     known::{Known, KnownTable, TableKind},
     references::list_references,
+    view_lineage::trace_views,
 };
 use crate::{
     NodeCtx,
+    coordinator::Coordinator,
     history::RequestRecord,
     recorder::scan_records,
     system_catalog::{
@@ -40,7 +44,9 @@ use crate::{
 /// The most pairs of a table and a reader that are shown. Further ones are left out.
 const READS_MAX: usize = 100_000;
 
-pub async fn list_relations(ctx: &Arc<NodeCtx>, known: &Known, reader: &Principal) -> Result<RecordBatch> {
+pub async fn list_relations(coordinator: &Arc<Coordinator>, known: &Known, session: &Session) -> Result<RecordBatch> {
+    let ctx = &coordinator.ctx;
+    let reader = &session.principal;
     let state = ctx.mesh.state();
     let tables = known.tables.iter().map(|table| (&table.name, table)).collect();
     let mut graph = Graph { state: &state, known, tables, edges: Vec::new() };
@@ -56,6 +62,15 @@ pub async fn list_relations(ctx: &Arc<NodeCtx>, known: &Known, reader: &Principa
             TableKind::System => {}
         }
         graph.add_table_terms(table);
+        if let Some(written) = &table.written {
+            graph.add_written_inputs(table, &written.lineage);
+            graph.add_origins(table, &written.lineage);
+        }
+    }
+    for (name, lineage) in trace_views(coordinator, session, known).await? {
+        if let Some(view) = graph.find_table(&name) {
+            graph.add_origins(view, &lineage);
+        }
     }
     graph.add_source_terms();
     graph.add_foreign_keys();
@@ -136,6 +151,30 @@ impl<'a> Graph<'a> {
         }
         for inner in inner_views {
             self.add(inner.into(), "feeds", view.into(), None);
+        }
+    }
+
+    /// Adds the tables that statements have read for a table or view of a writable source.
+    fn add_written_inputs(&mut self, written: &KnownTable, lineage: &Lineage) {
+        for name in &lineage.tables {
+            if let Some(table) = self.find_table(name) {
+                self.add(table.into(), "feeds", written.into(), None);
+            }
+        }
+    }
+
+    fn add_origins(&mut self, table: &KnownTable, lineage: &Lineage) {
+        let find_column = |table: &KnownTable, name: &str| {
+            let is_known = table.columns.field_with_name(name).is_ok() && !table.is_hidden(name);
+            is_known.then(|| Vertex::new("column", &table.name.column(name)))
+        };
+        for (column, origins) in &lineage.columns {
+            for origin in origins {
+                let from = self.find_table(&origin.table).and_then(|input| find_column(input, &origin.column));
+                if let Some((from, to)) = from.zip(find_column(table, column)) {
+                    self.add(from, "flows into", to, Some(origin.derivation.as_str().to_owned()));
+                }
+            }
         }
     }
 

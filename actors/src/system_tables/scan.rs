@@ -78,7 +78,9 @@ impl Tables {
             SystemTable::Views => catalog::list_views(ctx, self.list_known().await?, reader).await,
             SystemTable::Terms => catalog::list_terms(&ctx.mesh.state()),
             SystemTable::Dashboards => dashboards::list_panels(&ctx.mesh.state(), self.list_known().await?, reader),
-            SystemTable::Relations => relations::list_relations(ctx, self.list_known().await?, reader).await,
+            SystemTable::Relations => {
+                relations::list_relations(coordinator, self.list_known().await?, &self.session).await
+            }
             SystemTable::MaterializedViews => {
                 scheduled::list_views(ctx, self.list_known().await?, self.identify_manager().await)
             }

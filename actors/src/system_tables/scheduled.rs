@@ -14,7 +14,7 @@ use greylag_protocol::{
 use super::known::Known;
 use crate::{
     NodeCtx,
-    scheduler::core::find_due_time,
+    scheduler::{core::find_due_time, name_slot},
     system_catalog::{
         UnixMs,
         scheduled::{CONTRACTS, ContractsRow, MATERIALIZED_VIEWS, MaterializedViewsRow, TRIGGERS, TriggersRow},
@@ -38,10 +38,11 @@ pub fn list_views(ctx: &NodeCtx, known: &Known, manages: impl Fn(ResourceId) -> 
         let due = find_next_run(&state, subject, schedule).filter(|due| *due > 0);
         let published = schedule.published.as_ref();
         let published_rows = published.map(|publication| publication.stored.rows);
+        let capture = published.and_then(|publication| publication.capture.as_ref()).filter(|_| is_managed);
         rows.push(MaterializedViewsRow {
             name: view.name.clone(),
             storage: storage.to_string(),
-            refresh_every: materialization.every_ms.map(write_duration),
+            refresh_every: materialization.find_interval_ms().map(write_duration),
             incremental_by: materialization.incremental_by.clone(),
             state: name_view_state(schedule),
             node: schedule.open.map(|run| run.node.to_string()),
@@ -56,6 +57,12 @@ pub fn list_views(ctx: &NodeCtx, known: &Known, manages: impl Fn(ResourceId) -> 
             look_back: materialization.look_back.map(|distance| distance.to_string()),
             unique_key: write_list(&materialization.unique_key),
             partition_by: write_list(&materialization.partition_by),
+            usable_within: materialization.usable_within_ms.map(write_duration),
+            lag_ms: published.and_then(|publication| publication.measure_age_ms(ctx.environment.clock.unix_ms())),
+            slot: view.find_follower().filter(|_| is_managed).map(|follower| name_slot(ctx.mesh.id(), follower)),
+            wal_bytes: capture.map(|capture| capture.wal_bytes),
+            copied: capture.map(|capture| UnixMs(capture.copied_unix_ms)),
+            copy_reason: capture.map(|capture| capture.copy_reason.clone()),
         });
     }
     MATERIALIZED_VIEWS.build_batch(rows)
@@ -93,10 +100,11 @@ pub fn list_promises(ctx: &NodeCtx, known: &Known, manages: impl Fn(ResourceId) 
             known.tables.iter().any(|table| table.visibility.plain && table.name.to_string() == *name);
         for finding in contract.value.list_findings(schedule, now_unix_ms) {
             // The outcome of a check tells of rows and values that a policy may hide.
-            if finding.kind == PromiseKind::Check && !is_managed && !sees_all_values {
+            if matches!(finding.kind, PromiseKind::Check | PromiseKind::Metric) && !is_managed && !sees_all_values {
                 continue;
             }
             rows.push(ContractsRow {
+                value: finding.get_value(),
                 name: name.clone(),
                 owner: contract.value.owner.clone(),
                 kind: finding.kind.as_str(),

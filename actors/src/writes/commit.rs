@@ -22,7 +22,7 @@ use greylag_protocol::{
 use tokio::time::{Instant, sleep, timeout_at};
 use uuid::Uuid;
 
-use super::steps::take_step;
+use super::{lineage::report_commit, steps::take_step};
 use crate::{NodeCtx, audit::AuditSubject, management::recorded::recorded};
 
 /// Longest time for which a client waits for its commit.
@@ -104,7 +104,9 @@ pub(super) async fn commit_changes(ctx: &NodeCtx, id: Uuid, changes: Changes, ta
         attempts += 1;
         sleep(RETRY.jittered(attempts, rand::random())).await;
     }
-    await_end(ctx, id, deadline).await
+    let tag = await_end(ctx, id, deadline).await?;
+    report_commit(ctx, &changes);
+    Ok(tag)
 }
 
 /// Takes a pending commit as far as it goes now. After an error it can be called again.

@@ -23,6 +23,7 @@ use greylag_protocol::{
 use uuid::Uuid;
 
 use super::{
+    lineage::alter_lineage,
     names::{check_kind, check_name},
     rows::quote_table,
     steps::take_step,
@@ -120,6 +121,7 @@ impl Write<'_> {
                 rows = Some(self.stage_query(&relation, &sql, EditKind::Append, Some(&columns.0)).await?);
             }
         }
+        let lineage = self.trace_query(&prepared.references, &prepared.grant, &relation, 0).await?;
         if let Some(former) = former {
             // A view has no rows of its own, so it stays with its owner and readers, as in PostgreSQL.
             if creation.kind == RelationKind::View {
@@ -128,7 +130,8 @@ impl Write<'_> {
             }
             self.remove_relation(&former);
         }
-        self.bind_name(&name, Some(relation));
+        self.bind_name(&name, Some(relation.clone()));
+        self.note_lineage(&relation, &lineage);
         Ok(rows.map_or(plain_tag, |rows| format!("SELECT {rows}")))
     }
 
@@ -191,6 +194,7 @@ impl Write<'_> {
             let mut outputs: Vec<(String, String)> = names.map(|name| (name.clone(), quote_identifier(name))).collect();
             for alteration in alterations {
                 alter_outputs(&mut outputs, &mut storage.rules, alteration)?;
+                alter_lineage(&mut table.lineage, alteration);
             }
             let outputs: Vec<String> =
                 outputs.iter().map(|(name, value)| format!("{value} AS {}", quote_identifier(name))).collect();

@@ -9,12 +9,14 @@
 //! | `names` | finds the table or the schema that a name means |
 //! | `definitions` | creates, alters, shares and drops |
 //! | `rows` | stages the rows of queries |
+//! | `lineage` | notes where they have come from |
 //! | `commit` | commits a transaction once, and finishes or undoes the commits of others |
 //! | `upkeep` | finishes abandoned commits, and deletes the folders that no table has |
 //! | `steps` | sends requests to edges |
 
 mod commit;
 mod definitions;
+mod lineage;
 mod names;
 mod rows;
 mod steps;

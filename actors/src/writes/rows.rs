@@ -9,6 +9,7 @@ use futures::{StreamExt, stream};
 use greylag_governance::policy::WriteTarget;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    lineage::Lineage,
     messages::table_step::{EXPORTS_FOLDER, EditKind, ExportFormat, TableStep},
     name::{TableName, quote_identifier},
     schema::{TableSchema, WireSchema},
@@ -22,7 +23,7 @@ use super::{
     steps::{send_rows, take_step},
     write::{Write, remove_position},
 };
-use crate::coordinator::query::{self, Kept};
+use crate::coordinator::query::{self, Kept, planning::Authorized};
 
 /// A statement about rows, ready to run.
 pub(super) struct PlannedChange {
@@ -34,14 +35,14 @@ pub(super) struct PlannedChange {
 struct Rows {
     columns: WireSchema,
     batches: BatchStream,
-    /// The tables that it reads.
-    tables: Vec<TableName>,
+    /// The tables that it reads, and the decision about them.
+    authorized: Option<Authorized>,
 }
 
 impl Write<'_> {
     pub(super) async fn change_rows(&mut self, change: &RowChange) -> Result<String> {
         let PlannedChange { table, query } = self.plan_change(change).await?;
-        Ok(change.write_tag(self.stage_query(&table, &query.sql, query.kind, None).await?))
+        Ok(change.write_tag(self.stage_traced(&table, &query.sql, query.kind, None).await?))
     }
 
     pub(super) async fn plan_change(&mut self, change: &RowChange) -> Result<PlannedChange> {
@@ -76,7 +77,7 @@ impl Write<'_> {
             self.check(WriteAction::Delete, WriteTarget::Table(&table.name))?;
             self.check_unrestricted(&table).await?;
             let described = self.fix_base(&table).await?;
-            let rows = Rows { columns: described.columns, batches: stream::empty().boxed(), tables: Vec::new() };
+            let rows = Rows { columns: described.columns, batches: stream::empty().boxed(), authorized: None };
             self.stage_rows(&table, EditKind::Replace, rows).await?;
         }
         Ok("TRUNCATE TABLE".to_owned())
@@ -90,7 +91,7 @@ impl Write<'_> {
             return Err(MeshError::denied(format!("only its owner can refresh `{}`", view.name)));
         };
         let described = self.fix_base(&view).await?;
-        self.stage_query(&view, &query.text, EditKind::Replace, Some(&described.columns.0)).await?;
+        self.stage_traced(&view, &query.text, EditKind::Replace, Some(&described.columns.0)).await?;
         Ok("REFRESH MATERIALIZED VIEW".to_owned())
     }
 
@@ -144,6 +145,39 @@ impl Write<'_> {
         expected: Option<&Schema>,
     ) -> Result<u64> {
         let rows = self.start_query(sql).await?;
+        self.stage_expected(table, rows, kind, expected).await
+    }
+
+    /// Does the same, and notes where the rows have come from.
+    async fn stage_traced(
+        &mut self,
+        table: &Relation,
+        sql: &str,
+        kind: EditKind,
+        expected: Option<&Schema>,
+    ) -> Result<u64> {
+        let rows = self.start_query(sql).await?;
+        // A change has the columns of the removed row first, and a deletion has no others.
+        let has_former_rows = matches!(kind, EditKind::Change | EditKind::Delete);
+        let first = if has_former_rows { table.columns.0.fields().len() } else { 0 };
+        let mut lineage = Lineage::default();
+        if let Some((references, grant)) = &rows.authorized
+            && references.tables.iter().any(|read| *read != table.name)
+        {
+            lineage = self.trace_query(references, grant, table, first).await?;
+        }
+        let count = self.stage_expected(table, rows, kind, expected).await?;
+        self.note_lineage(table, &lineage);
+        Ok(count)
+    }
+
+    async fn stage_expected(
+        &mut self,
+        table: &Relation,
+        rows: Rows,
+        kind: EditKind,
+        expected: Option<&Schema>,
+    ) -> Result<u64> {
         let list_names =
             |columns: &Schema| columns.fields().iter().map(|field| field.name().clone()).collect::<Vec<_>>();
         if expected.is_some_and(|expected| list_names(expected) != list_names(&rows.columns.0)) {
@@ -164,7 +198,8 @@ impl Write<'_> {
                 WrittenVersion::new(folder, 0, &take_step(self.ctx(), &table.name.source, folder, step).await?.name)
             }
         };
-        let has_read = kind != EditKind::Append || rows.tables.contains(&table.name);
+        let reads_itself = rows.authorized.is_some_and(|(references, _)| references.tables.contains(&table.name));
+        let has_read = kind != EditKind::Append || reads_itself;
         let step = TableStep::Edit { base: base.name, kind, columns: rows.columns };
         let facts = send_rows(self.ctx(), &table.name.source, folder, step, rows.batches).await?;
         if !facts.name.is_empty() {
@@ -187,9 +222,10 @@ impl Write<'_> {
         let (coordinator, mut request) = self.statements.request(&self.session, sql, self.parameters.clone()).await?;
         request.admission = Some(self.ctx().audit.admit()?);
         let (query, running) = query::start(&coordinator, request, None).await.map_err(remove_position)?;
-        let tables = query.findings.lock().references.as_ref().map(|found| found.tables.clone()).unwrap_or_default();
+        let findings = query.findings.lock();
+        let authorized = findings.references.clone().zip(findings.grant.clone());
         let columns = WireSchema(Arc::new(Schema::new(running.schema.fields().clone())));
-        Ok(Rows { columns, batches: running.batches, tables })
+        Ok(Rows { columns, batches: running.batches, authorized })
     }
 }
 

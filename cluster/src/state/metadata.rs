@@ -43,6 +43,13 @@ pub(super) fn put_dashboard(all: &mut Metadata, value: &Dashboard, expected: Opt
 }
 
 pub(super) fn put_contract(state: &mut ControlState, value: &Contract, expected: Option<u64>) -> Result<Change> {
+    let others = state.contracts.values().filter(|other| other.value.name != value.name);
+    let mut taken = others.flat_map(|other| other.value.metrics.keys());
+    if let Some(name) = taken.find(|name| value.metrics.contains_key(*name)) {
+        return Err(MeshError::invalid_resource(format!(
+            "another contract has the metric `{name}`; choose another name"
+        )));
+    }
     put_within(&CONTRACTS, &mut state.contracts, &value.name, value, expected)
 }
 

@@ -61,6 +61,7 @@ pub(super) fn apply_all(
     by: &str,
     now_unix_ms: u64,
 ) -> Result<Change> {
+    deleted.iter().try_for_each(|id| check_not_followed(state, id))?;
     let mut draft = state.clone();
     for resource in resources {
         put(&mut draft, resource, None, by, now_unix_ms)?;
@@ -134,11 +135,24 @@ fn store(
 
 /// Sources and policies that do not exist are an error; for all others, nothing changes.
 pub(super) fn delete(state: &mut ControlState, id: &ResourceId, by: &str, now_unix_ms: u64) -> Result<Change> {
+    check_not_followed(state, id)?;
     let before = state.resource(id);
     let change = remove(state, id, now_unix_ms)?;
     schedules::follow_resource(state, id, before.as_ref());
     history::note(state, id.clone(), before, by, now_unix_ms);
     Ok(change)
+}
+
+/// Only an edge of the source can drop the slot of a view that follows one of its tables.
+fn check_not_followed(state: &ControlState, id: &ResourceId) -> Result<()> {
+    let ResourceId::Source(source) = id else { return Ok(()) };
+    match state.list_followers().find(|follower| follower.table.source == source.as_str()) {
+        Some(follower) => Err(MeshError::invalid_resource(format!(
+            "the view `{}` holds a replication slot in `{source}`: drop that view first",
+            follower.view.name
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn remove(state: &mut ControlState, id: &ResourceId, now_unix_ms: u64) -> Result<Change> {

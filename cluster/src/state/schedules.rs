@@ -127,7 +127,9 @@ pub(super) fn apply_command(state: &mut ControlState, subject: &str, command: &R
                 let error = Some(MeshError::invalid_resource(message));
                 schedule.last = Some(EndedRun { error, findings: Vec::new(), ..run });
             } else {
-                let published = published.as_deref().map(|of| Publication { sequence: sequence + 1, ..of.clone() });
+                let number =
+                    |of: &Publication| if of.capture.is_some() && of.sequence > 0 { of.sequence } else { sequence + 1 };
+                let published = published.as_deref().map(|of| Publication { sequence: number(of), ..of.clone() });
                 (schedule.last, schedule.published) = (Some(run), published.or(schedule.published.take()));
             }
         }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    lineage::Lineage,
     messages::write::STAGED_AGE_MAX,
     state::{Changes, ControlState, EndedCommit, Folder, MAIN_SCHEMA, PendingCommit, Relation, WriteCommand, Written},
 };
@@ -19,6 +20,8 @@ const FOLDERS_MAX: usize = 16_384;
 const PENDING_MAX: usize = 16;
 /// The columns, queries and readers of all relations together.
 const RELATIONS_BYTES_MAX: usize = 6 << 20;
+/// The lineage of all relations together.
+const LINEAGE_BYTES_MAX: usize = 2 << 20;
 /// A commit is remembered for longer than a ticket is valid, unless so many others follow it.
 const RECENT_MS: u64 = 20 * 60 * 1_000;
 const RECENT_MAX: usize = 8_192;
@@ -201,8 +204,9 @@ fn finish(state: &mut ControlState, pending: PendingCommit, rows: &BTreeMap<Stri
             folder.rows = *rows;
         }
     }
-    let PendingCommit { id, changes, tag, failure, .. } = pending;
+    let PendingCommit { id, mut changes, tag, failure, .. } = pending;
     if failure.is_none() {
+        add_lineage(&mut state.written, &mut changes);
         publish_names(state, changes, now_unix_ms);
     }
     let mut ended = EndedCommit::default();
@@ -216,6 +220,32 @@ fn finish(state: &mut ControlState, pending: PendingCommit, rows: &BTreeMap<Stri
         recent.pop_front();
     }
     recent.push_back(ended);
+}
+
+/// Adds the origins of new rows to their tables, which does not count as a change of these. Lineage for which there is
+/// no room is left out, because it must not keep a write from being committed.
+fn add_lineage(written: &mut Written, changes: &mut Changes) {
+    if changes.relations.is_empty() && changes.edits.values().all(|edit| edit.lineage.is_empty()) {
+        return;
+    }
+    let measure = |lineage: &Lineage| greylag_protocol::wire::measure(lineage).unwrap_or(LINEAGE_BYTES_MAX);
+    let is_kept = |name: &String| !changes.relations.contains_key(name);
+    let mut kept: Vec<&mut Relation> =
+        written.relations.iter_mut().filter(|(name, _)| is_kept(name)).map(|(_, relation)| relation).collect();
+    let mut room = LINEAGE_BYTES_MAX.saturating_sub(kept.iter().map(|relation| measure(&relation.lineage)).sum());
+    for relation in &mut kept {
+        let Some(edit) = relation.find_folder().and_then(|folder| changes.edits.get(folder)) else { continue };
+        if let Some(left) = room.checked_sub(measure(&edit.lineage)) {
+            relation.lineage.merge(&edit.lineage);
+            room = left;
+        }
+    }
+    for relation in changes.relations.values_mut().flatten() {
+        match room.checked_sub(measure(&relation.lineage)) {
+            Some(left) => room = left,
+            None => relation.lineage = Lineage::default(),
+        }
+    }
 }
 
 fn publish_names(state: &mut ControlState, changes: Changes, now_unix_ms: u64) {

@@ -36,8 +36,8 @@ use crate::{
         ADMIN_ACTION, BATCH_ROWS_HEADER, CACHE_HEADER, CANCEL_ACTION, CLIENT_HEADER, CONSOLE_ACTION, CORRECTION_HEADER,
         ConsoleLink, DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, GATEWAYS_HEADER, MESSAGE_BYTES_MAX,
         MISSING_SOURCES_HEADER, PARTIAL_RESULTS_HEADER, QUERY_HEADER, REPAIR_HEADER, REQUEST_BYTES_MAX,
-        RESUMABLE_HEADER, RESUME_HEADER, STAGE_OUTPUT_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER,
-        WIDE_DECIMALS_HEADER, read_correction,
+        RESUMABLE_HEADER, RESUME_HEADER, REWRITE_HEADER, STAGE_OUTPUT_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER,
+        TRACE_HEADER, WIDE_DECIMALS_HEADER, read_correction,
     },
 };
 
@@ -179,6 +179,7 @@ impl Client {
             (DIALECT_HEADER, (!options.dialect.is_native()).then(|| options.dialect.name().to_owned())),
             (REPAIR_HEADER, (!options.repair.is_default()).then(|| options.repair.name().to_owned())),
             (CACHE_HEADER, options.skips_cache.then(|| "false".to_owned())),
+            (REWRITE_HEADER, options.skips_rewriting.then(|| "false".to_owned())),
             (PARTIAL_RESULTS_HEADER, options.partial_results.then(|| "true".to_owned())),
             (WIDE_DECIMALS_HEADER, options.wide_decimals.map(|choice| choice.name().to_owned())),
             (TRACE_HEADER, options.trace.map(|parent| parent.to_string())),

@@ -26,6 +26,8 @@ pub const REPAIR_HEADER: &str = "greylag-repair";
 pub const PARTIAL_RESULTS_HEADER: &str = "greylag-partial-results";
 /// `false` keeps a statement from the result cache.
 pub const CACHE_HEADER: &str = "greylag-cache";
+/// `false` keeps a statement from materialized views that it does not name.
+pub const REWRITE_HEADER: &str = "greylag-rewrite";
 /// `keep`, `fit` or `narrow`: whether decimals of more than 38 digits stay `Decimal256`.
 pub const WIDE_DECIMALS_HEADER: &str = "greylag-wide-decimals";
 /// Response header of a partial result: the sources that it lacks, separated by commas.

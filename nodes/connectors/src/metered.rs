@@ -1,7 +1,7 @@
 //! Wraps a connector, and charges its batches to the node's memory for as long as anything on the node holds them: a
 //! queue, a transfer, or a replay buffer.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::{StreamExt, future};
@@ -12,7 +12,12 @@ use greylag_ports::{
     edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot},
 };
 use greylag_protocol::{
-    Result, SourceName, messages::edge::Keyset, schema::SourceSchema, source_role::Privileges, state::PoolMemory,
+    Result, SourceName,
+    messages::capture::{CaptureReply, CaptureRequest},
+    messages::edge::Keyset,
+    schema::SourceSchema,
+    source_role::Privileges,
+    state::PoolMemory,
     statement::BatchStream,
 };
 
@@ -74,6 +79,11 @@ impl Connector for Metered {
         let pool = basis.pool.clone();
         let answer = self.connector.query_on(query, basis).await?;
         Ok(EdgeRows { rows: self.charged(answer.rows, &pool), ..answer })
+    }
+
+    async fn capture(&self, request: CaptureRequest, timeout: Duration) -> Result<(CaptureReply, BatchStream)> {
+        let (reply, rows) = self.connector.capture(request, timeout).await?;
+        Ok((reply, self.charged(rows, &PoolMemory::default())))
     }
 
     fn computes(&self) -> bool {

@@ -14,7 +14,8 @@ use greylag_ports::{
     VisibleMetrics,
     digest::digest_value,
     planner::{
-        Catalog, ExecutablePlan, GenericPlan, Growth, ParsedStatement, PlanRequest, QueryEngine, SubqueryOpener,
+        Catalog, ExecutablePlan, GenericPlan, Growth, ParsedStatement, PlanRequest, QueryEngine, StoredView,
+        SubqueryOpener,
     },
     system_tables::system_table,
     worker::{Exchange, TaskSet},
@@ -22,6 +23,7 @@ use greylag_ports::{
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
     dialect::{StatementDialect, Translation},
+    lineage::QueryLineage,
     messages::control::TableName,
     state::{ViewQuery, Views},
     statement::TYPES_ONLY_MARK,
@@ -50,7 +52,10 @@ use crate::{
     },
     functions::zones::find_session_zone,
     limits::{self, Roomy, memory::NodeMemory},
-    optimizer::optimized::Optimized,
+    optimizer::{
+        optimized::{Optimized, optimize_view},
+        rewriting::Rewriter,
+    },
     sql::{
         clock::may_vary,
         limits::{expressions::check as check_expressions, lists::check as check_lists},
@@ -176,9 +181,39 @@ impl Engine {
             (Some(values), true) if values.num_columns() == 0 => logical,
             (Some(values), _) => parameters.bind(logical, values, find_session_zone(state.config_options()))?,
         };
-        let optimized = Optimized::of(&state, &logical, query, request.fallback)?;
+        let optimized = Optimized::of(&state, &logical, query, request.fallback, self.prepare_rewriter(request))?;
         let plan = QueryPlan::of(&self.sessions, state, optimized, request, parameters.schema(), times).await?;
         Ok(Planned::Bound(Arc::new(plan)))
+    }
+
+    fn prepare_rewriter(&self, request: &PlanRequest) -> Rewriter {
+        let mut rewriter = Rewriter::new(&request.catalog.stored);
+        for stored in &request.catalog.stored.offered {
+            let zone = stored.view.materialized.as_ref().map_or(Zone::UTC, |how| how.find_zone());
+            match self.plan_stored_view(request, stored, zone) {
+                Ok(Some(plan)) => rewriter.offer(stored, &plan, zone != request.options.find_zone()),
+                Ok(None) => rewriter.pass_over(stored, "its query reads the clock, chance or the session"),
+                // The error may name a column that policies hide from this reader.
+                Err(_) => rewriter.pass_over(stored, "its query cannot be planned for this statement"),
+            }
+        }
+        rewriter
+    }
+
+    /// Plans what a view has stored: its query in its own zone, without row filters and masks. The plan is only compared.
+    /// Returns `None` if the rows depend on more than the tables.
+    fn plan_stored_view(&self, request: &PlanRequest, stored: &StoredView, zone: Zone) -> Result<Option<LogicalPlan>> {
+        let text = stored.view.query.as_ref().map_or("", |query| &query.text);
+        let mut own = request.clone();
+        own.statement = self.parse(views::expanded(text, &stored.used)?.as_deref().unwrap_or(text))?;
+        own.grant = request.grant.lift_obligations();
+        own.options.time_zone = (zone != Zone::UTC).then(|| zone.write_label());
+        let Command::Query(query) = &parsed(&own)?.command else { return Ok(None) };
+        if self.digest_query(&*own.statement).is_none() {
+            return Ok(None);
+        }
+        let state = self.sessions.statement(&own);
+        optimize_view(&state, bind_query(&state, &own, query, None, OwnTypes::new())?.logical).map(Some)
     }
 
     /// The plan of a query with a placeholder for each value that it compares columns with. `None` if that is not as
@@ -193,7 +228,8 @@ impl Engine {
         if !parameters.are_exchangeable() {
             return Ok(None);
         }
-        let optimized = Optimized::of(&state, &logical, &query.statement, request.fallback)?;
+        let optimized =
+            Optimized::of(&state, &logical, &query.statement, request.fallback, self.prepare_rewriter(request))?;
         let generic = Generic::new(Arc::clone(&self.sessions), optimized, parameters, query.own, plan.cores());
         let bound = generic.bind(request).await?;
         Ok(bound.is_some_and(|bound| bound.logical() == plan.logical()).then_some(generic))
@@ -323,6 +359,15 @@ impl QueryEngine for Engine {
             let mut statements = views.iter().map(|view| &view.query.statement).chain([&request.statement]);
             let varies = statements.any(|statement| self.digest_query(&**statement).is_none());
             analyzer::increments::trace_growth(&plan, column, varies)
+        })
+    }
+
+    fn trace_lineage(&self, request: &PlanRequest) -> Result<QueryLineage> {
+        let Command::Query(query) = &parsed(request)?.command else { return Ok(QueryLineage::default()) };
+        limits::with_room(|| {
+            let state = self.sessions.statement(request);
+            let plan = bind_query(&state, request, query, request.parameters.as_ref(), OwnTypes::new())?.logical;
+            analyzer::lineage::trace_lineage(&plan).map_err(mesh_error)
         })
     }
 

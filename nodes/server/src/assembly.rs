@@ -34,6 +34,7 @@ use crate::{
     former_audit::set_former_chain_aside,
     gateways::{Gateways, Servers, limit_connections},
     identity::GatewayIdentity,
+    lineage::LineageServer,
     metrics::{self, MetricsEndpoint},
     model::{open_embedder, open_model},
     process::measure_process,
@@ -113,6 +114,7 @@ impl Greylag {
         let route = Route::new(&config.egress, Server::Configured);
         let model = open_model(&config.model, &*secrets, &route)?;
         let collector = Collector::find(&config, &*secrets)?;
+        let lineage = LineageServer::find(&config, &*secrets)?;
         let embedder = open_embedder(&config.embeddings, &*secrets, &route)?;
         let gateways = Gateways::of(&config, model.clone());
         let identity = GatewayIdentity::open(&config.gateway, &config.identity, &route)?;
@@ -163,6 +165,9 @@ impl Greylag {
         }
         if let Some(store) = stage_store {
             node.ctx().use_stage_store(store);
+        }
+        if let Some(server) = lineage {
+            node.ctx().lineage.export_to(server.start(), &config.mesh);
         }
         let traces = collector.map(|collector| collector.start(&config, mesh.node())).transpose()?;
         if let Some(traces) = &traces {

@@ -13,6 +13,7 @@ pub mod exposure;
 mod former_audit;
 mod gateways;
 mod identity;
+mod lineage;
 mod metrics;
 mod model;
 mod process;

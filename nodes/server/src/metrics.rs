@@ -38,6 +38,7 @@ pub fn record(node: Arc<Node>, release: &str, closing: &CancellationToken) -> Re
         metrics::bounds(&ctx.bounds.rows(ctx.node));
         metrics::report_pools(&ctx.measure_pools());
         metrics::report_promises(&ctx.mesh.state(), ctx.environment.clock.unix_ms());
+        metrics::report_followers(&ctx.mesh.state(), ctx.environment.clock.unix_ms());
         recorder.render()
     }))
 }

@@ -2,13 +2,16 @@
 //!
 //! Request: one `Request` frame with an [`EdgeCall`]. Response to `Query`: a `Reply` with [`EdgeReply::Began`] if the
 //! sub-query has a `keyset`, a `Schema` frame, any number of `Batch` frames, one `Trailer`; an `Error` frame can
-//! replace any of them and ends the response. Response to the others: one `Reply` frame, or an `Error`. A stream that
-//! ends otherwise has failed. After the reply to `Snapshot`, the snapshot is held until the caller stops the stream, the
+//! replace any of them and ends the response. Response to the others: one `Reply` frame, or an `Error`; rows may
+//! follow that of `Capture`. A stream that ends otherwise has failed. After the reply to `Snapshot`, the snapshot is held until the caller stops the stream, the
 //! connection is lost or the deadline passes.
 
 use serde::{Deserialize, Serialize};
 
-use super::write::{WriteReply, WriteRequest};
+use super::{
+    capture::{CaptureReply, CaptureRequest},
+    write::{WriteReply, WriteRequest},
+};
 pub use crate::ipc::Compression;
 use crate::{
     ids::{AttemptId, Epoch, NodeId, SourceName, TraceId},
@@ -87,6 +90,12 @@ pub enum EdgeRequest {
         source: SourceName,
         version: u64,
         epoch: Epoch,
+    },
+    /// Needs `Level::WRITES`.
+    Capture {
+        source: SourceName,
+        epoch: Epoch,
+        request: CaptureRequest,
     },
 }
 
@@ -209,6 +218,7 @@ pub enum EdgeReply {
         /// The epoch at which the read of this schema began.
         read_at: Epoch,
     },
+    Captured(CaptureReply),
 }
 
 /// Last frame of the response to `Query`. It shows that the stream is complete; TLS protects its content.

@@ -1,6 +1,7 @@
 //! Messages between nodes. Each has a size limit and is refused with an error code if it exceeds it.
 
 pub mod authority;
+pub mod capture;
 pub mod chaos;
 pub mod control;
 pub mod edge;

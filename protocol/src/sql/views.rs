@@ -11,14 +11,14 @@ use crate::{
     error::{MeshError, Result},
     ids::RESERVED_NAMES,
     name::quote_identifier,
-    state::{LookBack, Materialization, Sharing, TimeOfDay, VIEWS_SCHEMA, View},
+    state::{Following, LookBack, Materialization, Sharing, TimeOfDay, VIEWS_SCHEMA, View},
     text::zone::Zone,
 };
 
 const PLAIN_FORM: &str = "CREATE VIEW name [COMMENT 'text'] [MEASURES (name AS aggregate)] AS SELECT ...";
 const MATERIALIZED_FORM: &str = "CREATE MATERIALIZED VIEW name [IN source] [REFRESH EVERY 5 minutes] [REFRESH AT \
     '06:00'] [TIME ZONE 'name'] [INCREMENTAL BY column] [LOOK BACK 1 hour] [UNIQUE KEY (columns)] [PARTITION BY \
-    (columns)] AS SELECT ...";
+    (columns)] [FOLLOW [MAX WAL '1GB']] [USABLE WITHIN 1 minute] AS SELECT ...";
 
 /// Whether the parts of a name are `name`, `views.name` or `greylag.views.name`.
 pub(super) fn names_view(parts: &[String]) -> bool {
@@ -139,10 +139,27 @@ fn read_materialization(words: &mut Words<'_>) -> Result<Materialization> {
             found.unique_key = words.read_columns()?;
         } else if words.take_keywords(&["partition", "by"]) {
             found.partition_by = words.read_columns()?;
+        } else if words.take_keyword("follow") {
+            found.following = Some(read_following(words)?);
+        } else if words.take_keyword("usable") {
+            let begin = words.take_keyword_end("within").ok_or_else(|| words.report_expected("WITHIN"))?;
+            let refuse = || MeshError::syntax(format!("what follows USABLE WITHIN must be {DURATION_FORM}"));
+            let age = read_amount(words, begin, parse_duration).ok_or_else(refuse)?;
+            found.usable_within_ms = Some(age.as_millis() as u64);
         } else {
             return Ok(found);
         }
     }
+}
+
+/// `[MAX WAL '2GB']`
+fn read_following(words: &mut Words<'_>) -> Result<Following> {
+    if !words.take_keyword("max") {
+        return Ok(Following::default());
+    }
+    let begin = words.take_keyword_end("wal").ok_or_else(|| words.report_expected("WAL"))?;
+    let refuse = || MeshError::syntax(format!("what follows MAX WAL must be {}", Following::SIZE_FORM));
+    read_amount(words, begin, Following::parse_limit).ok_or_else(refuse)
 }
 
 /// `'06:00', '18:30'`

@@ -1,6 +1,6 @@
 //! Contracts: what is promised about a table or view, and what a run has found.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +21,55 @@ pub struct Contract {
     pub freshness_column: Option<String>,
     /// A materialized view is checked with each refresh instead.
     pub every_ms: u64,
+    /// The values that it publishes, by their names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metrics: BTreeMap<String, ContractMetric>,
+}
+
+/// A number that each check of a contract computes and publishes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ContractMetric {
+    /// A query that returns one number.
+    pub sql: String,
+    /// A text that [`Goal::parse`] reads.
+    pub goal: Option<String>,
+}
+
+/// The bound that the value of a metric should keep.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Goal {
+    operator: &'static str,
+    bound: f64,
+}
+
+impl ContractMetric {
+    pub fn new(sql: String, goal: Option<String>) -> Self {
+        Self { sql, goal }
+    }
+}
+
+impl Goal {
+    /// Completes "must be".
+    pub const FORM: &str = "one of `<`, `<=`, `=`, `>=` and `>` with a number, such as `<= 100`";
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let operator = ["<=", ">=", "<", ">", "="].into_iter().find(|operator| text.trim().starts_with(operator))?;
+        let bound: f64 = text.trim()[operator.len()..].trim_start().parse().ok()?;
+        bound.is_finite().then_some(Self { operator, bound })
+    }
+
+    pub fn is_met_by(self, value: f64) -> bool {
+        (value < self.bound && self.operator.contains('<'))
+            || (value == self.bound && self.operator.contains('='))
+            || (value > self.bound && self.operator.contains('>'))
+    }
+}
+
+impl fmt::Display for Goal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.operator, self.bound)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +77,7 @@ pub enum PromiseKind {
     Columns,
     Check,
     Freshness,
+    Metric,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,14 +91,17 @@ pub enum PromiseStatus {
     Failed,
 }
 
-/// The state of one promise. It contains no value of a row.
+/// The state of one promise. It contains no value of a row, unless a metric publishes that.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub kind: PromiseKind,
-    /// Of a check.
+    /// Of a check or a metric.
     pub name: Option<String>,
     pub status: PromiseStatus,
     pub detail: Option<String>,
+    /// The bits of a metric's `f64`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_bits: Option<u64>,
 }
 
 impl PromiseKind {
@@ -57,6 +110,7 @@ impl PromiseKind {
             Self::Columns => "columns",
             Self::Check => "check",
             Self::Freshness => "freshness",
+            Self::Metric => "metric",
         }
     }
 }
@@ -76,9 +130,14 @@ impl PromiseStatus {
 }
 
 impl Finding {
-    /// Stale rows are still better than older ones.
+    /// Stale rows are still better than older ones, and a missed goal says nothing against the rows.
     pub fn blocks_publishing(&self) -> bool {
-        self.kind != PromiseKind::Freshness && matches!(self.status, PromiseStatus::Breached | PromiseStatus::Failed)
+        matches!(self.kind, PromiseKind::Columns | PromiseKind::Check)
+            && matches!(self.status, PromiseStatus::Breached | PromiseStatus::Failed)
+    }
+
+    pub fn get_value(&self) -> Option<f64> {
+        self.value_bits.map(f64::from_bits)
     }
 }
 
@@ -100,13 +159,14 @@ impl Contract {
             let fresh_unix_ms = published.and_then(|of| of.fresh_unix_ms).filter(|_| kind == PromiseKind::Freshness);
             match fresh_unix_ms {
                 Some(_) => self.judge_freshness(fresh_unix_ms, now_unix_ms),
-                None => found.cloned().unwrap_or(Finding { kind, name, status, detail }),
+                None => found.cloned().unwrap_or(Finding { kind, name, status, detail, value_bits: None }),
             }
         };
         columns
             .into_iter()
             .chain(checks)
             .chain(self.freshness_ms.map(|_| (PromiseKind::Freshness, None)))
+            .chain(self.metrics.keys().map(|name| (PromiseKind::Metric, Some(name.clone()))))
             .map(find)
             .collect()
     }
@@ -120,6 +180,6 @@ impl Contract {
             None => Some("no row has a time".to_owned()),
         };
         let status = if detail.is_some() { PromiseStatus::Breached } else { PromiseStatus::Kept };
-        Finding { kind: PromiseKind::Freshness, name: None, status, detail }
+        Finding { kind: PromiseKind::Freshness, name: None, status, detail, value_bits: None }
     }
 }

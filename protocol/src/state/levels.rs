@@ -76,6 +76,7 @@ impl Resource {
         let needs_writes = match self {
             Self::View(view) => view.materialized.as_ref().is_some_and(|how| how.level() == Level::WRITES),
             Self::Source(source) => source.options.contains_key(MEMORY_TTL),
+            Self::Contract(contract) => !contract.metrics.is_empty(),
             _ => false,
         };
         if needs_writes {

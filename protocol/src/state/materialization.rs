@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::following::{FOLLOW_EVERY_MS, Following};
 use crate::{
     duration::{DAY_MS, parse_duration, write_duration},
     level::Level,
@@ -40,6 +41,12 @@ pub struct Materialization {
     /// The partition columns of the stored table.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub partition_by: Vec<String>,
+    /// It is set if a refresh reads only the rows that the table's database reports as changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub following: Option<Following>,
+    /// Statements over the view's inputs use its rows unasked while these are at most so old.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usable_within_ms: Option<u64>,
 }
 
 /// The minutes since midnight.
@@ -67,7 +74,11 @@ impl Materialization {
 
     /// Returns whether the clock makes refreshes due.
     pub fn is_scheduled(&self) -> bool {
-        self.every_ms.is_some() || !self.refresh_at.is_empty()
+        self.find_interval_ms().is_some() || !self.refresh_at.is_empty()
+    }
+
+    pub fn find_interval_ms(&self) -> Option<u64> {
+        self.every_ms.or(self.following.map(|_| FOLLOW_EVERY_MS))
     }
 
     /// Returns the first of the view's times of day that follows an instant.
@@ -87,6 +98,7 @@ impl Materialization {
             && self.time_zone == other.time_zone
             && self.unique_key == other.unique_key
             && self.partition_by == other.partition_by
+            && self.following.is_some() == other.following.is_some()
     }
 
     /// Returns the protocol level that a mesh needs for these settings.
@@ -95,7 +107,9 @@ impl Materialization {
             && self.time_zone.is_none()
             && self.look_back.is_none()
             && self.unique_key.is_empty()
-            && self.partition_by.is_empty();
+            && self.partition_by.is_empty()
+            && self.following.is_none()
+            && self.usable_within_ms.is_none();
         if is_plain { Level::RESULTS } else { Level::WRITES }
     }
 }

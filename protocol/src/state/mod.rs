@@ -6,6 +6,8 @@ mod allowed;
 mod calendar;
 mod command;
 mod contract;
+mod follower;
+mod following;
 mod governance;
 mod history;
 mod levels;
@@ -29,7 +31,9 @@ pub use access::{ApiKey, AuditHead, BearerToken, CredentialStatus, Network, Scop
 pub use allowed::{Allowed, AllowedRoles};
 pub use calendar::{Period, utc_text};
 pub use command::{Command, Outcome, RoleChange};
-pub use contract::{Contract, Finding, PromiseKind, PromiseStatus};
+pub use contract::{Contract, ContractMetric, Finding, Goal, PromiseKind, PromiseStatus};
+pub use follower::Follower;
+pub use following::{Capture, CapturePosition, FOLLOW_EVERY_MS, FOLLOWED_RETENTION_MAX, Following};
 pub use governance::{
     AttributeKind, Budget, FOUNDING_POLICIES, GovernCommand, Governance, GovernanceSettings, Prices, StoredPolicy,
     TagPlace, Versioned,

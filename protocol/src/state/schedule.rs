@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ControlState, Finding, Firing, View, qualify_view};
+use super::{Capture, ControlState, Finding, Firing, View, qualify_view};
 use crate::{
     MeshError, NodeId,
     name::TableName,
@@ -74,7 +74,8 @@ pub struct EndedRun {
 /// The version of a materialized view's table that statements read, and what it was made of.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Publication {
-    /// Set by the log, which orders the publications of all views better than their nodes' clocks would.
+    /// Set by the log, which orders the publications of all views better than their nodes' clocks would. A view that
+    /// follows a table proposes its former number if it has no news, so that the views which read it do not run.
     pub sequence: u64,
     pub stored: StoredVersion,
     /// Also those behind other materialized views. Sorted.
@@ -88,6 +89,19 @@ pub struct Publication {
     /// The last run that may have changed rows below the watermark. It is `None` if an earlier release has published.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rewritten_by: Option<u64>,
+    /// The rows have all that their inputs had at this time. It is `None` below `Level::WRITES`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_unix_ms: Option<u64>,
+    /// It is set if the view follows a table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capture: Option<Capture>,
+}
+
+impl Publication {
+    /// Returns the age of the rows. It is `None` if that is not known.
+    pub fn measure_age_ms(&self, now_unix_ms: u64) -> Option<u64> {
+        Some(now_unix_ms.saturating_sub(self.read_unix_ms?))
+    }
 }
 
 /// A committed version of a table in a writable source.

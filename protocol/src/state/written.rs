@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use crate::{
     MeshError,
+    lineage::Lineage,
     name::{TableName, dotted},
     owner::Owner,
     principal::Principal,
@@ -55,6 +56,9 @@ pub struct Relation {
     pub storage: Option<Storage>,
     /// The revision in which any of these fields has last changed.
     pub stamp: u64,
+    /// Where its rows have come from, over all statements that have stored any.
+    #[serde(default, skip_serializing_if = "Lineage::is_empty")]
+    pub lineage: Lineage,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,6 +158,9 @@ pub struct FolderEdit {
     /// Whether they depend on the table's rows. Then no other commit may have come between.
     pub has_read: bool,
     pub rows: u64,
+    /// Where the staged rows have come from.
+    #[serde(default, skip_serializing_if = "Lineage::is_empty")]
+    pub lineage: Lineage,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -278,7 +285,16 @@ impl<'a> WrittenView<'a> {
 impl Relation {
     /// Returns a relation that has neither a query nor rows yet.
     pub fn new(name: TableName, owner: Owner, columns: WireSchema) -> Self {
-        Self { name, owner, readers: BTreeSet::new(), columns, query: None, storage: None, stamp: 0 }
+        Self {
+            name,
+            owner,
+            readers: BTreeSet::new(),
+            columns,
+            query: None,
+            storage: None,
+            stamp: 0,
+            lineage: Lineage::default(),
+        }
     }
 
     pub fn kind(&self) -> RelationKind {

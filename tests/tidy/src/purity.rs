@@ -126,3 +126,12 @@ fn only_the_policy_role_makes_grants() {
         files("rs").into_iter().filter(|file| !file.is_test() && makes_grants(file)).map(|file| file.path).collect();
     assert_eq!(makers, ["actors/src/policy/port.rs"], "a grant must come from a policy decision");
 }
+
+#[test]
+fn restrictions_are_lifted_only_for_plans_that_never_run() {
+    let lifts =
+        |file: &SourceFile| [".lift_masks(", ".lift_obligations("].iter().any(|call| file.code().contains(call));
+    let callers: Vec<String> =
+        files("rs").into_iter().filter(|file| !file.is_test() && lifts(file)).map(|file| file.path).collect();
+    assert_eq!(callers, ["actors/src/scheduler/statements.rs", "nodes/engine/src/engine.rs"]);
+}

@@ -44,6 +44,7 @@ mod snapshots;
 mod sources;
 mod span;
 mod state;
+mod stored;
 mod tables;
 mod threads;
 mod transaction;

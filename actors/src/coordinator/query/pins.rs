@@ -153,13 +153,7 @@ impl Pins {
     ) -> Result<Option<References>> {
         let references = &authorized.references;
         self.transaction = Kept::find(query)?;
-        let asker = Asker {
-            ctx: query.ctx(),
-            circuits: &query.coordinator.circuits,
-            query: query.id,
-            excluded: restarts.excluded(),
-            spread: query.id.0.as_u128() as u64,
-        };
+        let asker = build_asker(query, restarts);
         let past = references.statement.past_tables(&references.catalog);
         self.fixed.extend(query.session.options.own_versions.clone());
         self.fix_published(query, &authorized.grant, &past)?;
@@ -196,6 +190,30 @@ impl Pins {
             catalog.get_or_insert_with(|| Catalog::clone(&references.catalog)).missing = missing;
         }
         Ok(catalog.map(|catalog| References { catalog: Arc::new(catalog), ..references.clone() }))
+    }
+
+    /// Pins one more table, in this version, and returns its description. If the statement `is_named` that table
+    /// itself, it may have another version already.
+    pub(super) async fn pin_stored(
+        &mut self,
+        query: &Query,
+        restarts: &Restarts,
+        source: &SourceSchema,
+        table: &TableName,
+        version: &str,
+        is_named: bool,
+    ) -> Option<TableSchema> {
+        if is_named && self.fixed.get(table).is_none_or(|fixed| fixed != version) {
+            return None;
+        }
+        self.fixed.insert(table.clone(), version.to_owned());
+        // One snapshot names the versions of all tables of a source.
+        let others = self.tables.keys().filter(|other| other.source == table.source && *other != table);
+        let tables: Vec<TableName> = others.chain([table]).cloned().collect();
+        let described = self.pin_tables(query, build_asker(query, restarts), source, tables).await.ok()?;
+        self.tables.get(table)?;
+        let own = described.into_iter().find(|found| found.schema == table.schema && found.name == table.table);
+        own.or_else(|| find_table(source, table).cloned())
     }
 
     /// Fixes the published version of each materialized view. Other versions may have other inputs, or have failed
@@ -327,6 +345,16 @@ impl Pins {
             self.fixed.insert(table.clone(), pin.version.clone());
         }
         self.tables.insert(table, pin);
+    }
+}
+
+fn build_asker<'a>(query: &'a Query, restarts: &'a Restarts) -> Asker<'a> {
+    Asker {
+        ctx: query.ctx(),
+        circuits: &query.coordinator.circuits,
+        query: query.id,
+        excluded: restarts.excluded(),
+        spread: query.id.0.as_u128() as u64,
     }
 }
 

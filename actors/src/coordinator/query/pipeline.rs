@@ -25,6 +25,7 @@ use super::{
     restart::{Again, Restarts, RunFailure, reject_unrepeatable},
     run::RunInputs,
     state::Query,
+    stored,
     tables::{self, Resolved},
     threads::{self, Interrupt},
 };
@@ -136,7 +137,10 @@ async fn prepare_plan(query: &Query, progress: &mut Progress, purpose: Purpose) 
             Some(Postponed::Execution(prepared)) => return Ok(prepared),
             Some(Postponed::Planning(authorized)) => authorized,
             None => {
-                let (authorized, described_plan) = authorize_versions(query, progress, purpose).await?;
+                let (mut authorized, mut described_plan) = authorize_versions(query, progress, purpose).await?;
+                if purpose == Purpose::Run && stored::offer_views(query, &mut authorized, progress).await {
+                    described_plan = None;
+                }
                 progress.pool.exempt_inspection(query, &authorized);
                 let hit = match purpose {
                     Purpose::Run => consult_cache(query, &authorized, progress).await,
@@ -319,6 +323,7 @@ pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
     if !agreed.versions.is_empty() {
         authorized = pin_and_authorize_changes(&query, authorized, &mut progress).await?;
     }
+    stored::offer_views(&query, &mut authorized, &mut progress).await;
     let Planned::Ready(prepared) = plan(&query, authorized, &progress).await? else { return Err(declined()) };
     let prepared = note_plan(&query, prepared);
     if prepared.plan.is_distributed()

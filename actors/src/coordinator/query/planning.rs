@@ -60,12 +60,14 @@ fn request_in_pool(
     grant: &Grant,
     pool: Option<&Arc<PoolTerms>>,
 ) -> PlanRequest {
+    let stored = references.catalog.stored.offered.iter().filter_map(|stored| stored.view.name_storage());
+    let tables: Vec<_> = grant.tables().iter().cloned().chain(stored).collect();
     PlanRequest {
         grant: grant.clone(),
         statement: references.statement.clone(),
         parameters: None,
         fallback: Default::default(),
-        workers: lay_out_workers(&coordinator.ctx, &session.principal, grant.tables(), pool.map(Arc::as_ref)),
+        workers: lay_out_workers(&coordinator.ctx, &session.principal, &tables, pool.map(Arc::as_ref)),
         catalog: references.catalog.clone(),
         options: session.options.clone(),
         system: coordinator.features.open_system_tables(coordinator.clone(), session.clone()),

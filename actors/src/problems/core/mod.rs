@@ -18,7 +18,7 @@ pub use self::facts::{GovernanceReview, Signs, UNLINKED_GRACE};
 use self::{
     certificates::judge_certificates,
     members::{judge_identities, judge_members, judge_relayed_links, judge_releases, judge_spread},
-    resources::{judge_contracts, judge_governance, judge_pools, judge_schedules, judge_source},
+    resources::{judge_contracts, judge_followers, judge_governance, judge_pools, judge_schedules, judge_source},
     service::judge_service,
 };
 use super::finding::Finding;
@@ -34,6 +34,7 @@ pub fn list_findings(signs: &Signs) -> Vec<Finding> {
     findings.extend(judge_releases(&signs.state));
     findings.extend(signs.sources.iter().filter_map(|source| judge_source(signs, source)));
     findings.extend(judge_schedules(&signs.state));
+    findings.extend(judge_followers(signs));
     findings.extend(judge_contracts(signs));
     findings.extend(judge_pools(&signs.state));
     findings.extend(judge_governance(&signs.governance));

@@ -3,7 +3,7 @@
 
 use greylag_protocol::{
     NodeId,
-    state::{ControlState, MemberStatus, PoolTerms, PromiseKind, PromiseStatus, ResourceId},
+    state::{ControlState, MemberStatus, PoolTerms, PromiseKind, PromiseStatus, ResourceId, qualify_view},
 };
 
 use super::facts::{GovernanceReview, Signs};
@@ -15,6 +15,9 @@ use crate::{
         sources::{SourceCondition, SourceStatus},
     },
 };
+
+/// The age from which the rows of a view that follows a table are late, beyond its interval.
+const LAG_MS_MAX: u64 = 60_000;
 
 pub(super) fn judge_source(signs: &Signs, source: &SourceCondition) -> Option<Finding> {
     let is_cut_off = |edge: &NodeId| {
@@ -66,6 +69,34 @@ pub(super) fn judge_schedules(state: &ControlState) -> Vec<Finding> {
     findings
 }
 
+/// Finds the views that are behind the tables which they follow, and those whose servers set no limit on WAL.
+pub(super) fn judge_followers(signs: &Signs) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for follower in signs.state.list_followers() {
+        let Some(published) = follower.find_publication(&signs.state) else { continue };
+        let name = &follower.view.name;
+        let subject = qualify_view(name);
+        let resource = ResourceId::View(name.clone());
+        let interval_ms =
+            follower.view.materialized.as_ref().and_then(|how| how.find_interval_ms()).unwrap_or_default();
+        if published.measure_age_ms(signs.now_unix_ms).is_some_and(|age_ms| age_ms > interval_ms + LAG_MS_MAX) {
+            let message = format!("the materialized view {name} is behind the table that it follows");
+            let remedy = "See its lag, its last copy and its error in system.materialized_views.";
+            let audience = Audience::Table { name: subject.clone(), resource: resource.clone() };
+            findings.push(Finding::new(Kind::ViewBehind, &subject, &message, remedy).shown_to(audience));
+        }
+        if published.capture.as_ref().is_some_and(|capture| !capture.is_wal_limited) {
+            let message =
+                format!("nothing limits the WAL that the slot of {name} holds while the mesh cannot reach it");
+            let remedy = "Set `max_slot_wal_keep_size` in its PostgreSQL.";
+            findings.push(
+                Finding::new(Kind::WalUnlimited, &subject, &message, remedy).shown_to(Audience::Managers(resource)),
+            );
+        }
+    }
+    findings
+}
+
 pub(super) fn judge_contracts(signs: &Signs) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (table, contract) in &signs.state.contracts {
@@ -78,13 +109,13 @@ pub(super) fn judge_contracts(signs: &Signs) -> Vec<Finding> {
                 PromiseStatus::Unchecked | PromiseStatus::Kept | PromiseStatus::Drifted => continue,
             };
             let message = match &promise.name {
-                Some(check) => format!("the contract of {table} {verdict}: check {check}"),
+                Some(name) => format!("the contract of {table} {verdict}: {} {name}", promise.kind.as_str()),
                 None => format!("the contract of {table} {verdict}: {}", promise.kind.as_str()),
             };
             let name = table.clone();
             let resource = ResourceId::Contract(table.clone());
             let audience = match promise.kind {
-                PromiseKind::Check => Audience::Values { name, resource },
+                PromiseKind::Check | PromiseKind::Metric => Audience::Values { name, resource },
                 _ => Audience::Table { name, resource },
             };
             let finding = Finding::new(kind, table, &message, remedy).with_detail(promise.detail.as_deref());

@@ -20,6 +20,7 @@ use greylag_ports::{
 use greylag_protocol::{
     Backoff, ErrorClass, ErrorCode, MeshError, Result,
     ids::SourceName,
+    messages::capture::{CaptureReply, CaptureRequest},
     messages::{
         edge::Keyset,
         write::{WriteReply, WriteRequest},
@@ -240,6 +241,16 @@ impl Connector for Renewing {
     async fn pin(&self, tables: Vec<PinRequest>) -> Result<Vec<Pin>> {
         let opening = self.get_current()?;
         opening.connector.pin(tables).await.map_err(|error| self.note_failure(&opening, error))
+    }
+
+    async fn capture(&self, request: CaptureRequest, timeout: Duration) -> Result<(CaptureReply, BatchStream)> {
+        let opening = self.get_current()?;
+        let captured = opening.connector.capture(request, timeout).await;
+        let (reply, rows) = captured.map_err(|error| self.note_failure(&opening, error))?;
+        let rows = rows.inspect(move |_| {
+            let _in_use = &opening;
+        });
+        Ok((reply, Box::pin(rows)))
     }
 
     async fn list_files(&self) -> Result<Vec<FileRow>> {

@@ -34,7 +34,7 @@ function selectAround(table: string): string {
 export function Lineage(): JSX.Element {
   const search = bindParameter("search");
   const sql = `SELECT ${COLUMNS} FROM system.relations WHERE ${matchWords(useDebounced(search[0]), ["from_name", "relation", "to_name"])}
-    AND from_kind <> 'system' ORDER BY relation = 'read by', from_name, to_name LIMIT ${RELATIONS_MAX}`;
+    AND from_kind NOT IN ('system', 'column') ORDER BY relation = 'read by', from_name, to_name LIMIT ${RELATIONS_MAX}`;
   return (
     <Card title="Lineage" sql={sql}>
       <div class="filters">

@@ -68,7 +68,7 @@ export function useNodeNames(): (text: string | null) => string {
 /** The page that shows more about a problem. */
 function linkToProblem({ kind, subject }: Problem): string {
   if (kind.startsWith("source_")) return linkTo("catalog/sources");
-  if (kind.startsWith("contract_") || kind === "view_failed") return linkTo("catalog/pipelines");
+  if (kind.startsWith("contract_") || kind.startsWith("view_")) return linkTo("catalog/pipelines");
   if (kind.startsWith("governance_")) return linkTo("governance/policies");
   if (kind === "trigger_failed") return linkToSql("SELECT * FROM system.triggers");
   return /^n\d+$/.test(subject) ? linkTo("operations/nodes", { id: subject }) : linkTo("operations/nodes");

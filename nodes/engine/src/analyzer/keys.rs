@@ -45,7 +45,7 @@ pub(super) fn find_position(expr: &Expr, schema: &DFSchema) -> Option<usize> {
     }
 }
 
-pub(super) fn has_grouping_sets(groups: &[Expr]) -> bool {
+pub(crate) fn has_grouping_sets(groups: &[Expr]) -> bool {
     groups.iter().any(|group| matches!(group, Expr::GroupingSet(_)))
 }
 

@@ -12,6 +12,7 @@
 //! | `logical_types`, `semantics`, `infinity` | analyzer rules that decide by the types of expressions |
 //! | `decorrelate` | turns sub-queries in expressions into joins |
 //! | `limits`, `memory` | measure the plan, and make its functions charge memory |
+//! | `keys`, `increments`, `lineage` | find a plan's keys, whether it can be stored in increments, and where its columns come from |
 //! | `recipes` | says how workers make its functions again |
 
 pub(crate) mod context;
@@ -22,8 +23,9 @@ pub(crate) mod frames;
 pub(crate) mod governed;
 pub(crate) mod increments;
 pub(crate) mod infinity;
-mod keys;
+pub(crate) mod keys;
 pub(crate) mod limits;
+pub(crate) mod lineage;
 pub(crate) mod logical_types;
 pub(crate) mod memory;
 pub(crate) mod operators;

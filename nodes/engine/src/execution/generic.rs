@@ -69,7 +69,12 @@ impl Generic {
     pub(crate) async fn bind(&self, request: &PlanRequest) -> Result<Option<QueryPlan>> {
         let Some(values) = self.values(request)? else { return Ok(None) };
         let plan = with_values(&self.optimized.plan, &values).map_err(mesh_error)?;
-        let optimized = Optimized { plan, reads: self.optimized.reads.clone(), reusable: self.optimized.reusable };
+        let optimized = Optimized {
+            plan,
+            reads: self.optimized.reads.clone(),
+            reusable: self.optimized.reusable,
+            stored_views: Vec::new(),
+        };
         let state = self.sessions.statement(request);
         let parameters = self.parameters.schema();
         let own = Schema::new(parameters.fields().iter().take(self.own).cloned().collect::<Vec<_>>());

@@ -99,6 +99,8 @@ pub(crate) struct QueryPlan {
     same: BTreeMap<u32, Place>,
     /// The sources whose tables are files.
     pub(crate) file_sources: Vec<SourceName>,
+    /// See `Optimized::stored_views`.
+    pub(crate) stored_views: Vec<String>,
     schema: SchemaRef,
     parameters: SchemaRef,
     times: Mutex<StepTimes>,
@@ -143,7 +145,7 @@ impl QueryPlan {
         parameters: SchemaRef,
         times: StepTimes,
     ) -> Result<Self> {
-        let Optimized { plan, reads, reusable } = optimized;
+        let Optimized { plan, reads, reusable, stored_views } = optimized;
         let can_spill = sessions.can_spill() && state.config().options().optimizer.prefer_hash_join;
         let cost = request.workers.needs_cost.then(|| estimate_cost(&plan)).transpose().map_err(mesh_error)?;
         let plan = join_reorder::reorder_joins(plan).map_err(mesh_error)?;
@@ -197,6 +199,7 @@ impl QueryPlan {
             times: Mutex::new(times),
             reads,
             reusable,
+            stored_views,
             cores,
             staging,
             is_repeatable,

@@ -11,24 +11,18 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::DataType;
 use datafusion::{
     common::{
-        Result, ScalarValue,
+        Result,
         tree_node::{Transformed, TransformedResult, TreeNode},
     },
-    functions_aggregate::count::count_udaf,
     logical_expr::{
-        Aggregate, AggregateUDF, Expr, GroupingSet, LogicalPlan, LogicalPlanBuilder, cast, expr::AggregateFunction,
-        ident, lit, when,
+        Aggregate, AggregateUDF, Expr, GroupingSet, LogicalPlan, LogicalPlanBuilder, expr::AggregateFunction, ident,
     },
 };
 
-use super::calls::{find_call, restore_columns};
-use crate::{
-    functions::{identity::OPAQUE, scalar_function, sum_avg},
-    trees::rewriter,
-};
+use super::calls::{combine_parts, find_call, restore_columns};
+use crate::{functions::identity::OPAQUE, trees::rewriter};
 
 /// The plan is optimised already, so the new nodes get exactly the types that their functions take.
 pub(super) fn group_finest_first(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -58,46 +52,15 @@ struct Calls {
 }
 
 impl Calls {
-    /// Has the finest groups compute `inner` over the rows of a call. Returns the column in which `outer` combines them.
-    fn add(&mut self, call: &AggregateFunction, inner: Arc<AggregateUDF>, outer: Arc<AggregateUDF>) -> Expr {
+    /// Has the finest groups compute `inner`. Returns the column in which `outer` combines their results.
+    fn add(&mut self, inner: AggregateFunction, outer: Arc<AggregateUDF>) -> Expr {
         let number = self.inner.len();
         let part = format!("part{number}");
         let whole = format!("whole{number}");
-        self.inner.push(Expr::AggregateFunction(AggregateFunction { func: inner, ..call.clone() }).alias(&part));
+        self.inner.push(Expr::AggregateFunction(inner).alias(&part));
         self.outer.push(outer.call(vec![ident(part)]).alias(&whole));
         ident(whole)
     }
-
-    /// Returns what gives the result of a call, unless that cannot be computed from parts.
-    fn split(&mut self, call: &AggregateFunction, result: &DataType) -> Result<Option<Expr>> {
-        if call.params.distinct || !call.params.order_by.is_empty() || call.params.args.iter().any(Expr::is_volatile) {
-            return Ok(None);
-        }
-        let [sum, _] = sum_avg::functions();
-        let own = || Arc::clone(&call.func);
-        Ok(Some(match call.func.name() {
-            "bool_and" | "bool_or" | "max" | "min" => self.add(call, own(), own()),
-            "count" => {
-                let count = self.add(call, own(), sum);
-                when(count.clone().is_not_null(), cast(count, DataType::Int64)).otherwise(lit(0_i64))?
-            }
-            "sum" if result.is_numeric() => cast(self.add(call, own(), sum), result.clone()),
-            "avg" if result.is_numeric() => {
-                let total = self.add(call, Arc::clone(&sum), Arc::clone(&sum));
-                let count = self.add(call, count_udaf(), sum);
-                divide_total(total, count, result)?
-            }
-            _ => return Ok(None),
-        }))
-    }
-}
-
-fn divide_total(total: Expr, count: Expr, result: &DataType) -> Result<Expr> {
-    if result.is_floating() {
-        return Ok(total / cast(count, DataType::Float64));
-    }
-    let arguments = vec![total, cast(count, DataType::Int64), lit(ScalarValue::try_new_null(result)?)];
-    Ok(scalar_function("average_of_sum")?.call(arguments))
 }
 
 fn rewrite_aggregate(aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
@@ -112,7 +75,8 @@ fn rewrite_aggregate(aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
     let mut calls = Calls::default();
     for (expr, field) in aggregate.aggr_expr.iter().zip(&aggregate.schema.fields()[outputs.len()..]) {
         let Some(call) = find_call(expr) else { return Ok(None) };
-        let Some(output) = calls.split(call, field.data_type())? else { return Ok(None) };
+        let combined = combine_parts(call, field.data_type(), &mut |inner, outer| Some(calls.add(inner, outer)))?;
+        let Some(output) = combined else { return Ok(None) };
         outputs.push(output);
     }
     let inner_keys = keys.iter().enumerate().map(|(at, key)| Expr::clone(key).unalias().alias(name_key(at)));

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `rules`, `workarounds` | apply DataFusion's rules, and keep them from changing results |
 //! | `common_tables` | computes repeated parts once |
+//! | `rewriting` | reads materialized views in place of the parts that they have stored |
 //! | `finest_groups` | groups rows once for all levels of a `ROLLUP` |
 //! | `shifted_sums` | sums a column once for several constants |
 //! | `join_reorder` | orders joins by the estimates of the push-down |
@@ -15,6 +16,7 @@ mod finest_groups;
 pub(crate) mod join_reorder;
 pub(crate) mod optimized;
 mod reads;
+pub(crate) mod rewriting;
 pub(crate) mod rules;
 mod shifted_sums;
 pub(crate) mod spillable;

@@ -4,8 +4,8 @@ use greylag_client::{
     session_options::OptionValue,
     wire::{
         BATCH_ROWS_HEADER, CACHE_HEADER, DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, PARTIAL_RESULTS_HEADER,
-        REPAIR_HEADER, RESUMABLE_HEADER, SEARCH_PATH_HEADER, STAGE_OUTPUT_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER,
-        TRACE_HEADER, WIDE_DECIMALS_HEADER,
+        REPAIR_HEADER, RESUMABLE_HEADER, REWRITE_HEADER, SEARCH_PATH_HEADER, STAGE_OUTPUT_HEADER, TIME_ZONE_HEADER,
+        TIMEOUT_HEADER, TRACE_HEADER, WIDE_DECIMALS_HEADER,
     },
 };
 use greylag_protocol::{MeshError, Result, claims::Choice, statement::SessionOptions, trace::TraceParent};
@@ -14,7 +14,7 @@ use tonic::codegen::http::HeaderMap;
 const USER_HEADER: &str = "greylag-user";
 
 /// Headers that set an option, and the option's name.
-const OPTIONS: [(&str, &str); 13] = [
+const OPTIONS: [(&str, &str); 14] = [
     (DELIVERY_HEADER, "greylag.delivery"),
     (TIMEOUT_HEADER, "greylag.timeout_ms"),
     (BATCH_ROWS_HEADER, "greylag.batch_rows"),
@@ -27,6 +27,7 @@ const OPTIONS: [(&str, &str); 13] = [
     (REPAIR_HEADER, "greylag.repair"),
     (PARTIAL_RESULTS_HEADER, "greylag.partial_results"),
     (CACHE_HEADER, "greylag.cache"),
+    (REWRITE_HEADER, "greylag.rewrite"),
     (WIDE_DECIMALS_HEADER, "greylag.wide_decimals"),
 ];
 

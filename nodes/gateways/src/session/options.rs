@@ -23,6 +23,7 @@ pub(crate) fn set(options: &mut SessionOptions, name: &str, value: &OptionValue)
         "greylag.repair" => options.repair = choose(value, RepairMode::find)?.unwrap_or_default(),
         "greylag.partial_results" => options.partial_results = choose(value, parse_switch)?.unwrap_or_default(),
         "greylag.cache" => options.skips_cache = choose(value, parse_switch)? == Some(false),
+        "greylag.rewrite" => options.skips_rewriting = choose(value, parse_switch)? == Some(false),
         "greylag.wide_decimals" => options.wide_decimals = choose(value, WideDecimals::find)?,
         "greylag.traceparent" => options.trace = choose(value, TraceParent::parse)?,
         "greylag.timeout_ms" => {
@@ -133,6 +134,7 @@ pub(crate) fn listed(options: &SessionOptions) -> BTreeMap<String, OptionValue> 
         ("greylag.repair".to_owned(), OptionValue::Text(options.repair.name().to_owned())),
         ("greylag.partial_results".to_owned(), OptionValue::Text(options.partial_results.to_string())),
         ("greylag.cache".to_owned(), OptionValue::Text((!options.skips_cache).to_string())),
+        ("greylag.rewrite".to_owned(), OptionValue::Text((!options.skips_rewriting).to_string())),
         ("greylag.wide_decimals".to_owned(), wide_decimals),
         ("greylag.traceparent".to_owned(), OptionValue::Text(options.trace.map(|t| t.to_string()).unwrap_or_default())),
     ]
@@ -156,6 +158,7 @@ mod tests {
             repair: RepairMode::Run,
             partial_results: true,
             skips_cache: true,
+            skips_rewriting: true,
             wide_decimals: Some(WideDecimals::Narrow),
             trace: Some(TraceParent { trace: greylag_protocol::TraceId(7), span: 9, is_sampled: true }),
             time_zone: Some("-03:30".into()),

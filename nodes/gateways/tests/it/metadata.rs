@@ -269,6 +269,7 @@ async fn session_options_are_kept_in_a_cookie() {
         ("greylag.distribution".to_owned(), text("auto")),
         ("greylag.stage_output".to_owned(), text("auto")),
         ("greylag.cache".to_owned(), text("true")),
+        ("greylag.rewrite".to_owned(), text("true")),
         ("greylag.partial_results".to_owned(), text("false")),
         ("greylag.repair".to_owned(), text("suggest")),
         ("greylag.resumable".to_owned(), text("false")),

@@ -213,7 +213,9 @@ async fn a_ticket_holds_the_options_it_was_made_with() {
     client.set_options(&SessionOptions::default()).unwrap();
     let who = rows(client.fetch(&info).await.unwrap()).await.unwrap();
     let who = who[0].column(0).as_string::<i32>().value(0).to_owned();
-    assert!(who.contains(&format!("{options:?}")), "{who}");
+    // Each ticket has an id of its own for writes.
+    let expected = format!("{options:?}");
+    assert!(who.contains(expected.split_once("write_id").unwrap().0), "{who}");
     client.set_header("greylag-delivery", "by pigeon").unwrap();
     assert_eq!(failure(client.query("one").await).code, ErrorCode::InvalidResource);
 }
@@ -359,11 +361,12 @@ async fn prepared_statements_belong_to_who_made_them() {
 }
 
 #[tokio::test]
-async fn nothing_is_written_here() {
+async fn transactions_and_updates_that_are_no_writes_are_refused() {
     let gateway = open().await;
     let mut client = gateway.flight_sql("ada").await;
     let mut errors = vec![
-        client.execute_update("DELETE".into(), None).await.unwrap_err().to_string(),
+        client.execute_update("one".into(), None).await.unwrap_err().to_string(),
+        client.execute_update("DELETE FROM t".into(), Some("t".into())).await.unwrap_err().to_string(),
         client.begin_transaction().await.unwrap_err().to_string(),
         client.execute("one".into(), Some("t".into())).await.unwrap_err().to_string(),
         client.prepare("one".into(), Some("t".into())).await.unwrap_err().to_string(),

@@ -17,9 +17,10 @@ use greylag_protocol::{
     dialect::StatementDialect,
     filter::{Comparison, FilterNode, FilterValue, LikePart, RowFilter, Term},
     level::{Level, Release},
+    lineage::{ColumnOrigin, Derivation, Lineage},
     memories::{Erasure, Reassignment},
     messages::{
-        authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*,
+        authority::*, capture::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*,
         observed::RepeatedTask, relay::*, table_step::*, write::*,
     },
     obligation::{ColumnMask, DateUnit, HiddenColumn, Mask, MaskRule, MaskSalt, Notice, NoticeMode, TableObligation},
@@ -309,8 +310,8 @@ enums! {
         JobNoted { begun, cancelled }, Turns(_), Signs(0), Pools(0),
     }
     JobState { Running, Done, Failed(0) }
-    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request }, Probe { spec, owner }, ListPrivileges { source, epoch, role }, RecallSchema { source, version, epoch } }
-    EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0), Privileges(0), Recalled { schema, read_at } }
+    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request }, Probe { spec, owner }, ListPrivileges { source, epoch, role }, RecallSchema { source, version, epoch }, Capture { source, epoch, request } }
+    EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0), Privileges(0), Recalled { schema, read_at }, Captured(0) }
     WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0), Reassign(0), Expire { published }, EraseMemories(0), Table(0) }
     WriteReply { Version(0), Staged(0), Done, Changed { deleted }, Reassigned { memories }, Unchanged, Expired { next_in_ms }, Table(0) }
     TableStep { Create { columns, partition_by }, Describe { run, name }, Edit { base, kind, columns }, Apply { staged, run }, Revert { staged, run }, Compact { run }, Expire { run }, Erase, Export { path, format, columns } }
@@ -319,10 +320,13 @@ enums! {
     WriteCommand { Draft { folder, source, expires_unix_ms }, Release { folders }, Forget { folder }, Begin { id, changes, tag, now_unix_ms }, Abandon { id, failure }, Finish { id, run, rows, now_unix_ms } }
     Reader { Everybody, Role(0), Group(0), User(0) } + non_exhaustive
     LookBack { Milliseconds(0), Count(0) } + non_exhaustive
+    Derivation { Copied, Computed, Aggregated } + non_exhaustive
+    CaptureRequest { Check(0), Copy(0), ReadChanges { table, after }, Sweep { prefix, wanted } } + non_exhaustive
+    CaptureReply { Done, Rows(0), NeedsCopy(0) } + non_exhaustive
     RunCommand { Request { after, extent }, Claim { after, claims, node, now_unix_ms }, End { claims, run, published }, Fire { run, after, mark, checked_unix_ms, firings }, Deliver { id }, Withdraw { run } }
     Condition { Rows { sql }, Similar { text, threshold } }
     Extent { AsDeclared, Whole }
-    PromiseKind { Columns, Check, Freshness }
+    PromiseKind { Columns, Check, Freshness, Metric }
     PromiseStatus { Unchecked, Kept, Drifted, Breached, Failed }
     FileStatus { Failed, Skipped, Read }
     JoinBody { Hello(0), Enrol { candidate, csr } }
@@ -496,28 +500,36 @@ structs! {
     MemoryChange { owner, id, new }
     MemoryContent { text, metadata, model, embedding }
     Organisation { name, prefix, paths, secrets, hosts, drivers, labels }
-    Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms }
-    Finding { kind, name, status, detail }
+    Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms, metrics }
+    ContractMetric { sql, goal } = (ContractMetric::default())
+    Finding { kind, name, status, detail, value_bits }
     Schedule { last_id, sequence, requested, open, last, published }
     OpenRun { id, extent, began_unix_ms, node, claims }
     EndedRun { id, began_unix_ms, ended_unix_ms, error, findings }
-    Publication { sequence, stored, inputs, fresh_unix_ms, published_unix_ms, basis, rewritten_by }
+    Publication { sequence, stored, inputs, fresh_unix_ms, published_unix_ms, basis, rewritten_by, read_unix_ms, capture }
+    Capture { position, wal_bytes, is_wal_limited, copied_unix_ms, copy_ms, copy_reason } = (Capture::default())
+    CapturePosition { server, table, lsn } = (CapturePosition::default())
+    CapturedRows { position, key, has_news, wal_bytes, is_wal_limited } = (CapturedRows::default())
+    FollowedTable { schema, table, definition, columns, slot } = (FollowedTable::new("", "", "", Schema::empty().into(), String::new()))
+    Following { wal_bytes_max } = (Following::default())
+    Lineage { tables, columns } = (Lineage::default())
+    ColumnOrigin { table, column, derivation } = (ColumnOrigin::new(Roll::roll(&mut Dice::new(0)), "", Derivation::Copied))
     StoredVersion { number, name, run, fingerprint, watermark, rows, only_grew }
     Input { table, columns, read, origin }
-    Materialization { source, every_ms, incremental_by, refresh_at, time_zone, look_back, unique_key, partition_by }
+    Materialization { source, every_ms, incremental_by, refresh_at, time_zone, look_back, unique_key, partition_by, following, usable_within_ms }
     WriteRequest { writer, table, step }
     Staging { run, base, fingerprint, columns, growing, keeps_below, merge }
-    Merge { key, checks_key, partition_by, watermark, has_nulls } = (Merge::default())
+    Merge { key, checks_key, partition_by, watermark, has_nulls, follows, has_changes } = (Merge::default())
     TableFacts { name, rows, received, described } = (TableFacts::default())
     Written { revision, relations, schemas, folders, pending, recent, last_run } = (Written::default())
-    Relation { name, owner, readers, columns, query, storage, stamp } = (Relation::new(Roll::roll(&mut Dice::new(0)), Roll::roll(&mut Dice::new(0)), Schema::empty().into()))
+    Relation { name, owner, readers, columns, query, storage, stamp, lineage } = (Relation::new(Roll::roll(&mut Dice::new(0)), Roll::roll(&mut Dice::new(0)), Schema::empty().into()))
     RelationQuery { text, tables } = (RelationQuery::default())
     Storage { folder, type_names, partition_by, rules } = (Storage::default())
     ColumnRules { is_required, length, default } = (ColumnRules::default())
     WrittenSchema { source, name, is_bare } = (WrittenSchema::default())
     Folder { source, run, rows, expires_unix_ms } = (Folder::default())
     Changes { seen, relations, schemas, edits } = (Changes::default())
-    FolderEdit { staged, base_run, began_unix_ms, has_read, rows } = (FolderEdit::default())
+    FolderEdit { staged, base_run, began_unix_ms, has_read, rows, lineage } = (FolderEdit::default())
     PendingCommit { id, run, changes, tag, began_unix_ms, failure } = (PendingCommit::default())
     EndedCommit { id, tag, ended_unix_ms, failure } = (EndedCommit::default())
     Erasure { id, organisation } = (Erasure::default())
@@ -584,7 +596,7 @@ structs! {
     Source { spec, version }
     Grant { id, public_key, uses_left, expires_unix_ms, allowed }
     JoinTokenInfo { id, uses_left, expires_unix_ms, allowed }
-    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, stage_output, dialect, repair, partial_results, skips_cache, wide_decimals, trace, resume, described } + own_versions + workspace + write_id + transaction + connection + written_by
+    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, stage_output, dialect, repair, partial_results, skips_cache, skips_rewriting, wide_decimals, trace, resume, described } + own_versions + workspace + write_id + transaction + connection + written_by
     Turns { count, first_us, interval_ns }
     TraceParent { trace, span, is_sampled }
     MeshOverview { node, leader, members }

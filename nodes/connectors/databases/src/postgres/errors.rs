@@ -38,7 +38,7 @@ impl ServerError {
     /// Converts to a mesh error. The caller handles `57014` (a statement was stopped), because it knows the reason.
     pub(super) fn to_mesh(&self) -> MeshError {
         let code = match self.sqlstate.as_str() {
-            "53300" => ErrorCode::SourceBusy,
+            "53300" | "55006" => ErrorCode::SourceBusy,
             "57014" => ErrorCode::Cancelled,
             "25006" => ErrorCode::ReadOnly,
             "40001" | "40P01" | "55P03" | "57P01" | "57P02" | "57P03" | "57P04" | "57P05" => {

@@ -11,12 +11,14 @@
 //!   sees), `shared` (snapshots that several sub-queries read), `decode` (rows to Arrow), `errors`.
 //! - The source's schema: `catalog`, `types`.
 //! - A reader's own role: `roles`.
+//! - Following a table by logical decoding: `capture`. Replication slots are all that it creates.
 //! - SQL text: `quoting`.
 //!
 //! Rows are read with the extended protocol and binary results, not with `COPY`, which describes no types.
 
 mod abandon;
 mod authentication;
+mod capture;
 mod catalog;
 mod connections;
 mod decode;
@@ -60,8 +62,15 @@ use greylag_ports::{
     edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot, Options},
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName, messages::edge::Keyset, schema::SourceSchema, source_role::Privileges,
-    state::SourceSpec, statement::BatchStream,
+    ErrorCode, MeshError, Result, SourceName,
+    messages::{
+        capture::{CaptureReply, CaptureRequest},
+        edge::Keyset,
+    },
+    schema::SourceSchema,
+    source_role::Privileges,
+    state::SourceSpec,
+    statement::BatchStream,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -199,8 +208,8 @@ impl PostgresConnector {
                 check_is_query(&query.sql)?;
             }
         }
-        // The search path now begins with the role's own schema, in which it could define operators.
-        if view.role.is_some() && !held.session()?.profile.hides_built_ins {
+        // With a role, the search path begins with that role's own schema, in which it could define operators.
+        if view.role.is_some() || held.session()?.profile.hides_built_ins {
             query.sql = qualify::qualify_names(&query.sql);
         }
         let statement = (&query, &view.definitions);
@@ -278,6 +287,13 @@ impl Connector for PostgresConnector {
 
     async fn snapshot(&self) -> Result<Option<HeldSnapshot>> {
         self.snapshots.take(&self.connections).await.map(Some).map_err(|error| error.of_source(self.source.clone()))
+    }
+
+    async fn capture(&self, request: CaptureRequest, timeout: Duration) -> Result<(CaptureReply, BatchStream)> {
+        let source = self.source.clone();
+        let answer = capture::answer_request(&self.connections, request, timeout).await;
+        let (reply, rows) = answer.map_err(|error| error.of_source(source.clone()))?;
+        Ok((reply, Box::pin(rows.map_err(move |error| error.of_source(source.clone())))))
     }
 
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {

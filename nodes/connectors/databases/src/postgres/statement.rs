@@ -24,7 +24,6 @@ use super::{
     definition::Definitions,
     errors::{self, ServerError},
     held::Held,
-    qualify::qualify_names,
     session::{Session, text_row},
     types::{PgType, wire_format},
     wire::READY,
@@ -227,8 +226,7 @@ impl Run {
 
 /// Writes the sub-query, and the comparison of definitions between its parsing and its execution.
 fn put_statement(session: &mut Session, query: &ConnectorQuery, definitions: &Definitions) -> std::io::Result<()> {
-    let qualified = session.profile.hides_built_ins.then(|| qualify_names(&query.sql));
-    let sql = format!("{}{}", label_comment(&query.label), qualified.as_ref().unwrap_or(&query.sql));
+    let sql = format!("{}{}", label_comment(&query.label), query.sql);
     let is_pooled = session.profile.is_pooled;
     let outbox = session.wire.outbox();
     frontend::parse("", &sql, [], outbox)?;

@@ -97,9 +97,10 @@ pub(super) async fn erase_table(folder: &TableFolder, latest: &TableVersion) -> 
 
 /// Another writer can lengthen the retention for its own readers.
 fn choose_retention(log: &TableLog, latest: &TableVersion) -> Duration {
+    let own = latest.definition.limit_retention(log.retention);
     match latest.snapshot.table_properties().deleted_file_retention_duration {
-        Some(stated) if latest.definition.has_foreign_retention() => stated.max(log.retention),
-        _ => log.retention,
+        Some(stated) if latest.definition.has_foreign_retention() => stated.max(own),
+        _ => own,
     }
 }
 

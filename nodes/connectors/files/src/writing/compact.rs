@@ -18,6 +18,8 @@ use super::{
 
 /// Size up to which a file counts as small.
 const SMALL_BYTES: u64 = 8 << 20;
+/// The same for a followed table, whose files are small on purpose.
+const FOLLOWED_SMALL_BYTES: u64 = 256 << 10;
 /// Size up to which a file is merged whatever the size of the others is.
 const TINY_BYTES: u64 = 256 << 10;
 /// Number of small files at which a partition is compacted.
@@ -28,7 +30,8 @@ const MERGED_BYTES_MAX: u64 = FILE_BYTES as u64;
 /// Returns the version after a compaction, or `latest` if none is due. A failure is only logged, because the rows are the
 /// same either way.
 pub(super) async fn compact_if_due(log: &TableLog, latest: TableVersion) -> TableVersion {
-    let groups = choose_groups(&latest.files);
+    let small_bytes = if latest.definition.follows() { FOLLOWED_SMALL_BYTES } else { SMALL_BYTES };
+    let groups = choose_groups(&latest.files, small_bytes);
     if groups.is_empty() {
         return latest;
     }
@@ -42,9 +45,9 @@ pub(super) async fn compact_if_due(log: &TableLog, latest: TableVersion) -> Tabl
 }
 
 /// Chooses the files to merge, with one group for each partition.
-fn choose_groups(files: &[DataFile]) -> Vec<Vec<DataFile>> {
+fn choose_groups(files: &[DataFile], small_bytes: u64) -> Vec<Vec<DataFile>> {
     let mut partitions = BTreeMap::<_, Vec<&DataFile>>::new();
-    for file in files.iter().filter(|file| file.bytes <= SMALL_BYTES) {
+    for file in files.iter().filter(|file| file.bytes <= small_bytes) {
         partitions.entry(&file.partition).or_default().push(file);
     }
     let mut groups = Vec::new();
@@ -104,7 +107,7 @@ mod tests {
         let mut rewritten_bytes = 0;
         for append in 1..=5_000 {
             files.push(DataFile { path: append.to_string(), bytes: APPEND_BYTES, ..DataFile::default() });
-            for group in choose_groups(&files) {
+            for group in choose_groups(&files, SMALL_BYTES) {
                 let bytes = group.iter().map(|file| file.bytes).sum();
                 files.retain(|file| group.iter().all(|merged| merged.path != file.path));
                 files.push(DataFile { path: format!("merged {append}"), bytes, ..DataFile::default() });

@@ -10,7 +10,7 @@ use delta_kernel::{
     engine::arrow_conversion::{TryFromArrow, TryFromKernel},
     schema::StructType,
 };
-use greylag_protocol::{MeshError, Result};
+use greylag_protocol::{MeshError, Result, state::FOLLOWED_RETENTION_MAX};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -18,6 +18,8 @@ use super::features::Protocol;
 
 /// The property with `StoredVersion::fingerprint`.
 pub(super) const FINGERPRINT: &str = "greylag.fingerprint";
+/// The property of a table whose view follows a table of a database.
+const FOLLOWS: &str = "greylag.follows";
 /// The property that says for how long removed files are kept.
 const REMOVED_FILE_RETENTION: &str = "delta.deletedFileRetentionDuration";
 /// The property with the value that the mesh has given the former one. Any other value comes from another writer.
@@ -76,6 +78,23 @@ impl Definition {
         let mut definition = Self { protocol: Protocol::OLDEST, metadata, columns: Arc::new(Schema::empty()) };
         definition.set_columns(columns, partition_by)?;
         Ok(definition)
+    }
+
+    pub(super) fn follows(&self) -> bool {
+        !self.get_property(FOLLOWS).is_empty()
+    }
+
+    pub(super) fn set_follows(&mut self, follows: bool) {
+        if follows {
+            self.set_property(FOLLOWS, "true".to_owned());
+        } else {
+            self.metadata.configuration.remove(FOLLOWS);
+        }
+    }
+
+    /// Returns how long replaced versions stay readable in a source with this retention.
+    pub(super) fn limit_retention(&self, retention: Duration) -> Duration {
+        if self.follows() { retention.min(FOLLOWED_RETENTION_MAX) } else { retention }
     }
 
     pub(super) fn get_partition_columns(&self) -> &[String] {
@@ -139,7 +158,7 @@ impl Definition {
     /// States the source's retention for other writers, unless one of them has chosen another.
     pub(super) fn set_retention(&mut self, retention: Duration) {
         if !self.has_foreign_retention() {
-            let interval = format!("interval {} seconds", retention.as_secs());
+            let interval = format!("interval {} seconds", self.limit_retention(retention).as_secs());
             self.set_property(REMOVED_FILE_RETENTION, interval.clone());
             self.set_property(OWN_RETENTION, interval);
         }

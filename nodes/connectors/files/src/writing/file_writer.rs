@@ -41,6 +41,8 @@ pub(super) const FILE_BYTES: usize = 32 << 20;
 const OPEN_BYTES_MAX: usize = 64 << 20;
 /// Size in memory at which the waiting rows of a partition become a row group.
 const GROUP_BYTES: usize = 16 << 20;
+/// The same for a followed table. Each of its files has one row group, because a changed row rewrites its file.
+const FOLLOWED_GROUP_BYTES: usize = 8 << 20;
 /// Size of the waiting rows of all partitions at which those of the largest become a row group.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 /// The bytes that a column of a batch takes besides its values.
@@ -64,6 +66,8 @@ pub(super) struct FileWriter<'a> {
     file_schema: SchemaRef,
     encoders: ArrowRowGroupWriterFactory,
     threads: usize,
+    group_bytes: usize,
+    file_bytes: usize,
     partitions: BTreeSet<PartitionValues>,
     waiting: BTreeMap<PartitionValues, WaitingRows>,
     waiting_bytes: usize,
@@ -93,6 +97,8 @@ impl<'a> FileWriter<'a> {
             file_schema,
             encoders,
             threads: std::thread::available_parallelism().map_or(1, usize::from).min(ENCODINGS_MAX),
+            group_bytes: if definition.follows() { FOLLOWED_GROUP_BYTES } else { GROUP_BYTES },
+            file_bytes: if definition.follows() { 0 } else { FILE_BYTES },
             partitions: BTreeSet::new(),
             waiting: BTreeMap::new(),
             waiting_bytes: 0,
@@ -111,7 +117,7 @@ impl<'a> FileWriter<'a> {
             waiting.batches.push(rows);
             waiting.bytes += bytes;
             self.waiting_bytes += bytes;
-            if waiting.bytes >= GROUP_BYTES {
+            if waiting.bytes >= self.group_bytes {
                 self.begin_encoding(partition).await?;
             }
         }
@@ -199,7 +205,7 @@ impl<'a> FileWriter<'a> {
 
         let open_bytes: usize = self.open.values().map(OpenFile::bytes_written).sum();
         if let Some((largest, file)) = self.open.iter().max_by_key(|(_, file)| file.bytes_written())
-            && (file.bytes_written() >= FILE_BYTES || open_bytes > OPEN_BYTES_MAX)
+            && (file.bytes_written() >= self.file_bytes || open_bytes > OPEN_BYTES_MAX)
         {
             self.close_file(largest.clone()).await?;
         }

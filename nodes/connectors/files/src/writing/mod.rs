@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `steps` | answers the write requests for the table of a materialized view |
 //! | `stage`, `manifest` | merge a run's rows with the stored ones, and describe the version that they would make |
+//! | `changes` | applies the changes of a followed table |
 //! | `table_steps`, `edit`, `table_versions` | answer the requests for a table that statements write, stage their rows, and find its versions |
 //! | `export` | writes the file of `COPY .. TO` |
 //! | `memories`, `segments` | commit changes of memories, in files that each have one owner |
@@ -23,6 +24,7 @@
 //! INVARIANT: a commit is one file, which is created only if it does not exist. Only tables that this mesh has created
 //! are changed.
 
+mod changes;
 mod clean;
 mod columns;
 mod compact;

@@ -77,6 +77,18 @@ impl FileBounds {
         });
     }
 
+    /// Keeps those of the files whose range in a column has one of these values, which are sorted and not NULL.
+    pub(super) fn narrow_to_values(&self, files: &mut Vec<&DataFile>, column: &Field, sorted: &ArrayRef) {
+        let bounds = self.read_column(column);
+        let positions: Vec<usize> = (0..sorted.len()).collect();
+        let read_sought = |position: usize| ScalarValue::try_from_array(sorted, position).ok();
+        files.retain(|file| {
+            let known = KnownValues::of_file(&bounds, self.positions.get(&file.path).copied(), file.rows);
+            let first = positions.partition_point(|position| is_below(&read_sought(*position), &known.least));
+            first < sorted.len() && !is_below(&known.greatest, &read_sought(first))
+        });
+    }
+
     /// Returns whether the log says anything about a column of a file.
     pub(super) fn describes(&self, file: &DataFile, column: &Field) -> bool {
         let position = self.positions.get(&file.path).copied();

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use arrow::{
     array::{Array, AsArray, BooleanArray, Int64Array, RecordBatch},
     compute::{cast, filter_record_batch, max, not},
-    datatypes::{DataType, Int64Type, SchemaRef},
+    datatypes::{DataType, Int64Type, Schema, SchemaRef},
 };
 use datafusion::common::ScalarValue;
 use futures::TryStreamExt;
@@ -22,6 +22,7 @@ use greylag_protocol::{
 };
 
 use super::{
+    changes::ChangeWriter,
     clean::{delete_staged, delete_unfinished},
     columns::{choose_columns, convert_batch},
     data_file::DataFile,
@@ -95,9 +96,12 @@ impl<'a> Stager<'a> {
     fn new(log: &'a TableLog, name: &'a str, base: &'a TableVersion, staging: &'a Staging) -> Result<Self> {
         let mut merge = staging.merge.clone().unwrap_or_default();
         merge.watermark = merge.watermark.or(staging.keeps_below);
-        let columns = choose_columns(&staging.columns.0)?;
+        let sent = staging.columns.0.fields();
+        let stored_count = sent.len().saturating_sub(usize::from(merge.has_changes));
+        let columns = choose_columns(&Schema::new(sent[..stored_count].to_vec()))?;
         let mut definition = base.definition.clone();
-        if staging.keeps_below.is_some() && !definition.has_columns(&columns, &merge.partition_by) {
+        let keeps_rows = staging.keeps_below.is_some() || merge.has_changes;
+        if keeps_rows && !definition.has_columns(&columns, &merge.partition_by) {
             return Err(report_conflict());
         }
         if merge.key.iter().chain(&staging.growing).any(|position| *position >= columns.fields().len()) {
@@ -105,22 +109,16 @@ impl<'a> Stager<'a> {
         }
         definition.set_columns(&columns, &merge.partition_by)?;
         definition.set_property(FINGERPRINT, staging.fingerprint.clone());
+        definition.set_follows(merge.follows);
         Ok(Self { log, name, base, staging, merge, definition })
     }
 
-    async fn write_version(&self, mut rows: BatchStream) -> Result<WriteReply> {
+    async fn write_version(&self, rows: BatchStream) -> Result<WriteReply> {
         let mut writer = FileWriter::new(&self.log.folder, self.name, &self.definition)?;
         let mut new = NewRows::default();
-        while let Some(batch) = rows.try_next().await? {
-            let batch = convert_batch(batch.columns(), &self.definition.columns)?;
-            self.note_new_rows(&mut new, &batch)?;
-            writer.write(&batch).await?;
-        }
-        new.keys.sort_unstable();
-
-        let removal = match self.staging.keeps_below {
-            Some(threshold) => self.replace_some(threshold, &new, &mut writer).await?,
-            None => self.replace_all(&new, &mut writer).await?,
+        let removal = match self.merge.has_changes {
+            true => self.write_changes(rows, &mut writer).await?,
+            false => self.write_rows(rows, &mut new, &mut writer).await?,
         };
         let Some(Removal { files: removed, effect, only_grew }) = removal else { return Ok(WriteReply::Unchanged) };
         let added = writer.finish().await?;
@@ -148,6 +146,33 @@ impl<'a> Stager<'a> {
         };
         manifest.write(&self.log.folder, self.name).await?;
         Ok(WriteReply::Staged(self.name.to_owned()))
+    }
+
+    async fn write_changes(&self, changes: BatchStream, writer: &mut FileWriter<'_>) -> Result<Option<Removal>> {
+        let columns = &self.definition.columns;
+        let change_writer = ChangeWriter { log: self.log, base: self.base, columns, key: &self.merge.key };
+        Ok(change_writer.write_changes(changes, writer).await?.map(|files| {
+            let effect = if files.is_empty() { Effect::Keeps } else { Effect::RewritesFiles };
+            Removal { files, effect, only_grew: false }
+        }))
+    }
+
+    async fn write_rows(
+        &self,
+        mut rows: BatchStream,
+        new: &mut NewRows,
+        writer: &mut FileWriter<'_>,
+    ) -> Result<Option<Removal>> {
+        while let Some(batch) = rows.try_next().await? {
+            let batch = convert_batch(batch.columns(), &self.definition.columns)?;
+            self.note_new_rows(new, &batch)?;
+            writer.write(&batch).await?;
+        }
+        new.keys.sort_unstable();
+        match self.staging.keeps_below {
+            Some(threshold) => self.replace_some(threshold, new, writer).await,
+            None => self.replace_all(new, writer).await,
+        }
     }
 
     fn note_new_rows(&self, new: &mut NewRows, batch: &RecordBatch) -> Result<()> {

@@ -119,6 +119,16 @@ pub(crate) fn seal(input: LogicalPlan) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(GuardNode { input, passable: false, is_sealed: true }) })
 }
 
+/// Puts a guard above a row filter.
+pub(crate) fn add_guard(input: LogicalPlan) -> LogicalPlan {
+    GuardNode::over(input)
+}
+
+/// The input of a row filter's guard.
+pub(crate) fn find_guarded(plan: &LogicalPlan) -> Option<&LogicalPlan> {
+    GuardNode::of(plan).map(|guard| &guard.input)
+}
+
 /// The input of a passable guard.
 pub(crate) fn passable(plan: &LogicalPlan) -> Option<&LogicalPlan> {
     GuardNode::of(plan).filter(|guard| guard.passable).map(|guard| &guard.input)

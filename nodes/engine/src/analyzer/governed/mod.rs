@@ -30,7 +30,7 @@ use greylag_protocol::{
     obligation::{ColumnMask, Mask, TableObligation},
     step::{Step, StepTimes},
 };
-pub(crate) use guard::{GuardExec, GuardPlanner, lower, passable, seal};
+pub(crate) use guard::{GuardExec, GuardPlanner, add_guard, find_guarded, lower, passable, seal};
 pub(crate) use lineage::MaskedColumns;
 pub(crate) use mask::{MaskFunction, is_ours, list_functions};
 

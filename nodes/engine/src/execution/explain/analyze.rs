@@ -17,7 +17,7 @@ use greylag_protocol::{
     statement::{BatchStream, Delivery},
 };
 
-use super::{Line, choose_schema, lay_out, stages::describe_tasks, subquery_lines, tree};
+use super::{Line, choose_schema, lay_out, list_stored_views, stages::describe_tasks, subquery_lines, tree};
 use crate::{
     error::mesh_error,
     execution::{
@@ -38,7 +38,9 @@ pub(crate) struct AnalyzePlan {
 impl AnalyzePlan {
     pub(crate) fn new(plan: Arc<QueryPlan>, edges: &dyn EdgeDirectory, delivery: Delivery, layout: Layout) -> Self {
         let plan = Executable(plan);
-        Self { subqueries: subquery_lines(&plan.0.file_sources, &plan.subqueries(), edges, delivery), plan, layout }
+        let mut subqueries = subquery_lines(&plan.0.file_sources, &plan.subqueries(), edges, delivery);
+        subqueries.extend(list_stored_views(&plan.0));
+        Self { subqueries, plan, layout }
     }
 }
 

@@ -22,6 +22,7 @@ use greylag_protocol::{
     explain::{MARK, WIDTH_MAX, wrap_sql, wrap_text, write_lines},
     messages::control::TableName,
     obligation::NoticeMode,
+    schema::TableSchema,
     statement::Delivery,
     step::Step,
 };
@@ -97,6 +98,7 @@ pub(crate) async fn explain(
     lines.extend(stages.map_err(mesh_error)?);
     let subqueries = Executable(Arc::clone(plan)).subqueries();
     lines.extend(subquery_lines(&plan.file_sources, &subqueries, edges, delivery));
+    lines.extend(list_stored_views(plan));
     lines.extend(shared_scans::reported(plan.same_rows()).into_iter().map(|text| Line::of_plan("same rows", text)));
     lines.extend(advice(&physical));
     lines.extend(plan.largest_source().map(|source| {
@@ -105,6 +107,10 @@ pub(crate) async fn explain(
     }));
     lines.extend(step_lines(request, &subqueries));
     Ok(FixedPlan { answer: lay_out(lines, layout)?, parameters, cost: plan.get_cost() })
+}
+
+fn list_stored_views(plan: &QueryPlan) -> impl Iterator<Item = Line> {
+    plan.stored_views.iter().map(|text| Line::of_plan("stored view", text.clone()))
 }
 
 /// Says which large tables are read whole for a join, and what would help.
@@ -143,14 +149,19 @@ pub(crate) fn without_sizes(request: &PlanRequest) -> PlanRequest {
     for TableName { source, schema, table } in restricted.chain(behind_views).chain(with_roles) {
         let source = SourceName::new(source.clone()).ok().and_then(|source| catalog.sources.get_mut(&source));
         let Some(source) = source.map(Arc::make_mut) else { continue };
-        for found in source.tables.iter_mut().filter(|found| found.schema == *schema && found.name == *table) {
-            (found.rows, found.bytes) = (None, None);
-            for native in &mut found.native {
-                (native.distinct, native.range, native.nulls) = (None, None, None);
-            }
-        }
+        source.tables.iter_mut().filter(|found| found.schema == *schema && found.name == *table).for_each(forget_sizes);
+    }
+    for stored in &mut catalog.stored.offered {
+        Arc::make_mut(&mut Arc::make_mut(stored).storage).tables.iter_mut().for_each(forget_sizes);
     }
     PlanRequest { catalog: Arc::new(catalog), ..request.clone() }
+}
+
+fn forget_sizes(table: &mut TableSchema) {
+    (table.rows, table.bytes) = (None, None);
+    for native in &mut table.native {
+        (native.distinct, native.range, native.nulls) = (None, None, None);
+    }
 }
 
 fn subquery_lines(

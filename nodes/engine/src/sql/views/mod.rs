@@ -23,6 +23,7 @@ use greylag_protocol::{
     messages::control::TableName,
     schema::WireSchema,
     state::{VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views},
+    versions::AsOf,
 };
 
 use self::measures::Measures;
@@ -135,8 +136,8 @@ impl Found {
 
 /// What happens to a name in FROM.
 trait Work {
-    /// Whether measures are replaced too.
-    fn replaces_measures(&self) -> bool;
+    /// Whether measures and the past versions of views are replaced too.
+    fn expands(&self) -> bool;
     fn view(&mut self, factor: &mut TableFactor, view: &View, found: &mut Found) -> Result<()>;
     fn table(&mut self, name: &mut ObjectName, found: &mut Found) -> Result<()>;
 }
@@ -176,9 +177,19 @@ impl<'a> Naming<'a> {
         self.views.get(own).filter(|_| is_view).map(|view| view.value.clone())
     }
 
+    /// A past version of a materialized view is that version of its table.
+    fn name_stored_version(&self, name: &ObjectName) -> Option<TableName> {
+        let (last, before) = name.0.split_last()?;
+        let (own, as_of) = AsOf::split_name(&last.as_ident()?.value);
+        let as_of = as_of?;
+        let present = [before, &[ObjectNamePart::Identifier(Ident::with_quote('"', own))]].concat();
+        let stored = self.view(&ObjectName(present))?.name_storage()?;
+        Some(TableName { table: as_of.name_table(&stored.table), ..stored })
+    }
+
     /// The measures that expressions beside this FROM can name.
     fn measures(&self, from: &[TableWithJoins]) -> Measures {
-        match self.work.replaces_measures() {
+        match self.work.expands() {
             true => Measures::of(from, &|name| self.view(name).filter(|_| !self.is_common(name))),
             false => Measures::default(),
         }
@@ -195,6 +206,10 @@ impl<'a> Naming<'a> {
         let TableFactor::Table { name, args: None, .. } = factor else { return Ok(()) };
         if self.is_common(name) {
             return Ok(());
+        }
+        if let Some(stored) = self.name_stored_version(name).filter(|_| self.work.expands()) {
+            *name = full([&stored.source, &stored.schema, &stored.table]);
+            return self.found.add(1, &stored.table);
         }
         match self.view(name) {
             Some(view) => self.work.view(factor, &view, &mut self.found),
@@ -249,7 +264,7 @@ impl VisitorMut for Naming<'_> {
 struct Expand;
 
 impl Work for Expand {
-    fn replaces_measures(&self) -> bool {
+    fn expands(&self) -> bool {
         true
     }
 
@@ -280,7 +295,7 @@ struct Qualify<'a>(&'a Catalog);
 
 impl Work for Qualify<'_> {
     /// A view keeps the names, since the measures may change.
-    fn replaces_measures(&self) -> bool {
+    fn expands(&self) -> bool {
         false
     }
 

@@ -165,6 +165,9 @@ pub(in crate::http) enum ResourceDocument {
         /// `1 hour` if absent. A materialized view is checked with each refresh instead.
         #[serde(default)]
         check_every: String,
+        /// By name: a number that each check computes, and that every node publishes as a metric.
+        #[serde(default)]
+        metrics: BTreeMap<String, MetricDocument>,
     },
     /// Calls a webhook when a query returns new rows, or a similar memory is stored.
     #[schema(title = "Trigger")]
@@ -256,6 +259,24 @@ pub(in crate::http) struct MaterializedDocument {
     /// The partition columns of the stored table.
     #[serde(default)]
     partition_by: Vec<String>,
+    /// Makes the view follow a table of PostgreSQL by logical decoding. `{}` does so with the usual limit.
+    follow: Option<FollowDocument>,
+    /// The greatest age at which statements over the view's inputs use its rows unasked, such as `1 minute`.
+    usable_within: Option<String>,
+}
+
+#[derive(Deserialize, ToSchema)]
+pub(in crate::http) struct FollowDocument {
+    /// The most WAL that the view's slot may hold. It is `1GB` if absent.
+    max_wal: Option<String>,
+}
+
+#[derive(Deserialize, ToSchema)]
+pub(in crate::http) struct MetricDocument {
+    /// A query that returns one number.
+    sql: String,
+    /// The bound that the number should keep, such as `<= 100`.
+    goal: Option<String>,
 }
 
 #[derive(Deserialize, ToSchema)]

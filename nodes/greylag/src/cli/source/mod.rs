@@ -85,6 +85,8 @@ pub async fn run(args: SourceArgs) -> anyhow::Result<ExitCode> {
     let SourceCommand::Check(args) = args.command;
     let connection = args.target.connect().await?;
     connection.query("SET greylag.cache = off").await?;
+    // A server of an earlier release refuses this option, and rewrites nothing.
+    let _ = connection.query("SET greylag.rewrite = off").await;
     let mut check = Check { args, connection, counts: Counts::default() };
     let columns = check.list_columns().await?;
     let tables: Vec<_> = columns.chunk_by(|one, other| one[..2] == other[..2]).collect();

@@ -1,0 +1,143 @@
+//! Follows the columns of a bound plan down to the columns of tables that their values are computed from. Columns that
+//! only select, join or sort rows are no origins.
+
+use datafusion::{
+    common::{
+        DFSchema, Result,
+        tree_node::{TreeNode, TreeNodeRecursion},
+    },
+    logical_expr::{Distinct, Expr, ExprSchemable, JoinType, LogicalPlan, TableScan, utils::grouping_set_to_exprlist},
+};
+use greylag_protocol::lineage::{ColumnOrigin, Derivation, Origins, QueryLineage};
+
+use super::keys::{find_position, has_grouping_sets};
+use crate::{
+    catalog::{SourceTable, name_table},
+    sql::semantics::names::as_written,
+};
+
+pub(crate) fn trace_lineage(plan: &LogicalPlan) -> Result<QueryLineage> {
+    let mut lineage = QueryLineage::default();
+    lineage.names = plan.schema().fields().iter().map(|field| as_written(field).name().clone()).collect();
+    lineage.columns = trace_columns(plan)?;
+    lineage.is_copy = is_copy(plan);
+    note_tables(plan, &mut lineage)?;
+    Ok(lineage)
+}
+
+fn is_copy(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::TableScan(scan) => SourceTable::of(scan.source.as_ref()).is_some(),
+        LogicalPlan::SubqueryAlias(alias) => is_copy(&alias.input),
+        LogicalPlan::Projection(projection) => {
+            let is_column = |expr: &Expr| find_position(expr, projection.input.schema()).is_some();
+            projection.expr.iter().all(is_column) && is_copy(&projection.input)
+        }
+        _ => false,
+    }
+}
+
+fn note_tables(plan: &LogicalPlan, lineage: &mut QueryLineage) -> Result<()> {
+    plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            if let Some(governed) = scan.source.get_logical_plan() {
+                note_tables(&governed, lineage)?;
+            } else if let Some(table) = SourceTable::of(scan.source.as_ref()) {
+                lineage.tables.insert(name_table(table.source(), table.table()));
+            }
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(())
+}
+
+fn trace_columns(plan: &LogicalPlan) -> Result<Vec<Origins>> {
+    let inputs: Vec<Vec<Origins>> = plan.inputs().into_iter().map(trace_columns).collect::<Result<_>>()?;
+    let below = inputs.first().map_or(&[][..], Vec::as_slice);
+    let trace_all = |values: Vec<&Expr>, input: &LogicalPlan| -> Result<Vec<Origins>> {
+        values.into_iter().map(|value| trace_value(value, input.schema(), below)).collect()
+    };
+    let mut columns = match plan {
+        LogicalPlan::TableScan(scan) => trace_scan(scan)?,
+        LogicalPlan::Projection(projection) => trace_all(projection.expr.iter().collect(), &projection.input)?,
+        LogicalPlan::Distinct(Distinct::On(first)) => trace_all(first.select_expr.iter().collect(), &first.input)?,
+        LogicalPlan::Aggregate(aggregate) => {
+            let mut columns = trace_all(grouping_set_to_exprlist(&aggregate.group_expr)?, &aggregate.input)?;
+            // Grouping sets add a column that numbers them.
+            columns.extend(has_grouping_sets(&aggregate.group_expr).then(Origins::new));
+            columns.extend(trace_all(aggregate.aggr_expr.iter().collect(), &aggregate.input)?);
+            columns
+        }
+        LogicalPlan::Window(window) => {
+            [below, &trace_all(window.window_expr.iter().collect(), &window.input)?].concat()
+        }
+        LogicalPlan::Join(join) => match join.join_type {
+            JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => below.to_vec(),
+            JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => {
+                inputs.last().cloned().unwrap_or_default()
+            }
+            _ => inputs.concat(),
+        },
+        LogicalPlan::Unnest(unnest) => {
+            let trace_one = |at: &usize| {
+                let is_list = unnest.list_type_columns.iter().any(|(list, _)| list == at);
+                let is_unnested = is_list || unnest.struct_type_columns.contains(at);
+                derive_all(below.get(*at), if is_unnested { Derivation::Computed } else { Derivation::Copied })
+            };
+            unnest.dependency_indices.iter().map(trace_one).collect()
+        }
+        LogicalPlan::Subquery(subquery) => trace_columns(&subquery.subquery)?,
+        // Each column of the other nodes has the values that their inputs have at its position.
+        _ => {
+            let unite = |at: usize| inputs.iter().filter_map(|input| input.get(at)).flatten().cloned().collect();
+            (0..plan.schema().fields().len()).map(unite).collect()
+        }
+    };
+    columns.resize_with(plan.schema().fields().len(), Origins::new);
+    Ok(columns)
+}
+
+fn trace_scan(scan: &TableScan) -> Result<Vec<Origins>> {
+    if let Some(governed) = scan.source.get_logical_plan() {
+        return trace_columns(&governed);
+    }
+    let Some(table) = SourceTable::of(scan.source.as_ref()) else { return Ok(Vec::new()) };
+    let name = name_table(table.source(), table.table());
+    let fields = scan.projected_schema.fields().iter();
+    Ok(fields.map(|field| [ColumnOrigin::new(name.clone(), field.name(), Derivation::Copied)].into()).collect())
+}
+
+fn trace_value(value: &Expr, schema: &DFSchema, columns: &[Origins]) -> Result<Origins> {
+    let step = find_derivation(value, schema);
+    let mut origins = Origins::new();
+    value.apply(|part| {
+        match part {
+            Expr::Column(column) => {
+                origins.extend(derive_all(schema.maybe_index_of_column(column).and_then(|at| columns.get(at)), step));
+            }
+            Expr::ScalarSubquery(query) => origins.extend(derive_all(trace_columns(&query.subquery)?.first(), step)),
+            _ => {}
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(origins)
+}
+
+fn find_derivation(value: &Expr, schema: &DFSchema) -> Derivation {
+    match value {
+        Expr::Alias(alias) => find_derivation(&alias.expr, schema),
+        Expr::Column(_) | Expr::ScalarSubquery(_) => Derivation::Copied,
+        Expr::AggregateFunction(_) => Derivation::Aggregated,
+        Expr::Cast(cast) => {
+            let to = cast.field.data_type();
+            let keeps_type =
+                cast.expr.get_type(schema).is_ok_and(|from| from == *to || (from.is_string() && to.is_string()));
+            if keeps_type { find_derivation(&cast.expr, schema) } else { Derivation::Computed }
+        }
+        _ => Derivation::Computed,
+    }
+}
+
+fn derive_all(origins: Option<&Origins>, step: Derivation) -> Origins {
+    origins.into_iter().flatten().map(|origin| origin.derive(step)).collect()
+}
