@@ -24,11 +24,21 @@ pub mod coverage {
     ];
     pub const ACCESS_REVOKED: &str = "access revoked";
     pub const VIEW_REFRESHED: &str = "view refreshed";
+    pub const WRITE_COMMITTED: &str = "write committed";
     pub const LINK_RELAYED: &str = "link relayed";
     pub const JUDGED_IN_FAULT: &str = "availability judged during a fault";
     pub const AVAILABILITY: [&str; 2] = [LINK_RELAYED, JUDGED_IN_FAULT];
-    pub const OTHERS: [&str; 8] =
-        [NEW_LEADER, VOTERS_CHANGED, EDGE_MOVED, TORN_WRITE, RESULT_RESUMED, STAGES, ACCESS_REVOKED, VIEW_REFRESHED];
+    pub const OTHERS: [&str; 9] = [
+        NEW_LEADER,
+        VOTERS_CHANGED,
+        EDGE_MOVED,
+        TORN_WRITE,
+        RESULT_RESUMED,
+        STAGES,
+        ACCESS_REVOKED,
+        VIEW_REFRESHED,
+        WRITE_COMMITTED,
+    ];
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

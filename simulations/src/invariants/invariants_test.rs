@@ -103,3 +103,16 @@ fn a_statement_may_fail_only_without_a_path_or_at_a_limit() {
     assert!(stays_available::check_missing(&split("c"), &reached).is_ok());
     assert!(stays_available::check_missing(&split("cb"), &reached).is_err());
 }
+
+#[test]
+fn a_write_is_in_its_tables_once_and_whole() {
+    assert!(written_once::check_tables([&[0, 1, 2], &[1]]).is_ok());
+    for wrong in [[&[0, 0][..], &[]], [&[1], &[1, 1]], [&[1], &[]], [&[0], &[1]]] {
+        assert!(written_once::check_tables(wrong).is_err(), "{wrong:?}");
+    }
+    assert!(written_once::check_acknowledged(&[0], &[0, 1]).is_ok());
+    assert!(written_once::check_acknowledged(&[0, 2], &[0, 1]).is_err());
+    assert!(written_once::check_settled(0, [&[0], &[]], [&[0], &[]]).is_ok());
+    assert!(written_once::check_settled(1, [&[0], &[]], [&[0], &[]]).is_err());
+    assert!(written_once::check_settled(0, [&[0], &[]], [&[0, 2], &[]]).is_err());
+}

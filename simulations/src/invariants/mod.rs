@@ -14,6 +14,7 @@ pub mod right_answers;
 pub mod sources_answer;
 pub mod stays_available;
 pub mod stays_spread;
+pub mod written_once;
 
 use crate::outcome::Violation;
 

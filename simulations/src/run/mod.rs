@@ -4,6 +4,7 @@
 mod client;
 mod context;
 mod faults;
+mod inserter;
 mod judge;
 mod measure;
 mod monitor;

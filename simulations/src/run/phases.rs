@@ -10,6 +10,7 @@ use super::{
     client::Habits,
     context::{Abort, Run, await_condition, limit_time, pause},
     faults::inject_fault,
+    inserter::Inserter,
     judge::{Judge, READER_ROLE, name_statement, write_reader_policy},
     measure::measure_mesh,
     monitor::{name_nodes, watch_mesh},
@@ -47,10 +48,13 @@ pub async fn play_phases(run: &Rc<Run>) -> Result<(), Abort> {
         measure_mesh(&judge).await;
     } else {
         let refresher = Refresher::create_view(run).await;
+        let inserter = Inserter::create_tables(run).await;
         run.has_load.set(true);
+        let inserts = try_join_all(inserter.iter().map(Inserter::keep_inserting));
         let refreshes = try_join_all(refresher.iter().map(Refresher::keep_refreshing));
         let clients = try_join_all((0..CLIENTS).map(|client| run_client(&judge, client)));
-        let load = async { tokio::try_join!(clients, run_prober(&judge), run_writer(run), refreshes).map(drop) };
+        let load =
+            async { tokio::try_join!(clients, run_prober(&judge), run_writer(run), refreshes, inserts).map(drop) };
         let faults = async {
             play_faults(&judge).await?;
             run.has_load.set(false);
@@ -64,6 +68,9 @@ pub async fn play_phases(run: &Rc<Run>) -> Result<(), Abort> {
         if let Some(refresher) = &refresher {
             await_whole(run).await.map_err(|violation| add_context("after healing", violation.into()))?;
             refresher.check_healed(PATIENCE_MS).await.or_else(|abort| blame_audit(run, abort))?;
+        }
+        if let Some(inserter) = &inserter {
+            inserter.check_healed(PATIENCE_MS).await?;
         }
     }
     check_healed(&judge).await.map_err(|abort| add_context("after healing", abort))

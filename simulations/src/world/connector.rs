@@ -18,7 +18,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, Result,
     messages::{
         edge::SharedSnapshot,
-        write::{WriteReply, WriteRequest},
+        write::{WriteReply, WriteRequest, WriteStep},
     },
     schema::{Dialect, SourceSchema},
     state::SourceSpec,
@@ -127,7 +127,10 @@ impl Connector for SimConnector {
             values.extend(batch.column(0).as_primitive::<Int64Type>().values());
         }
         tokio::time::sleep(CHUNK_TIME).await;
-        let reply = self.source.stored.lock().take_step(request.step, values);
+        let reply = match request.step {
+            WriteStep::Table(step) => self.source.written.lock().take_step(&request.table, step, values),
+            step => self.source.stored.lock().take_step(step, values),
+        };
         // Time for a fault between a commit and its reply.
         tokio::time::sleep(CHUNK_TIME * 3).await;
         reply

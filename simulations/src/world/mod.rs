@@ -17,6 +17,7 @@ pub(crate) mod source;
 pub(crate) mod stored;
 pub mod trace;
 mod work;
+mod written;
 
 pub use disk::SimDisk;
 pub use hosts::{Board, Hosts, PORT, Task, TaskResult};

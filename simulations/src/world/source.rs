@@ -24,7 +24,7 @@ use greylag_protocol::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::stored::StoredTable;
+use super::{stored::StoredTable, written::WrittenTables};
 use crate::topology::{Table, Topology};
 
 /// Results that are kept, because planning them again would take most of a run's time.
@@ -47,6 +47,7 @@ pub struct SimSource {
     /// By their names, which are numbers. They last while they are held and the source does not die.
     pub(super) snapshots: Mutex<Vec<Weak<Version>>>,
     pub stored: Mutex<StoredTable>,
+    pub written: Mutex<WrittenTables>,
     changes: Mutex<Vec<Change>>,
     results: Mutex<BTreeMap<(Version, String), RecordBatch>>,
 }
@@ -70,8 +71,19 @@ pub fn create_sources(topology: &Topology) -> Sources {
         let mut tables: Vec<Table> =
             topology.tables.iter().filter(|table| table.name.source == spec.name.as_str()).cloned().collect();
         tables.sort_by(|a, b| a.name.cmp(&b.name));
-        let (health, connection, readers, snapshots, stored, changes, results) = Default::default();
-        SimSource { spec: spec.clone(), tables, health, connection, readers, snapshots, stored, changes, results }
+        let (health, connection, readers, snapshots, stored, written, changes, results) = Default::default();
+        SimSource {
+            spec: spec.clone(),
+            tables,
+            health,
+            connection,
+            readers,
+            snapshots,
+            stored,
+            written,
+            changes,
+            results,
+        }
     };
     topology.list_sources().map(|spec| (spec.name.clone(), Arc::new(create(spec)))).collect()
 }

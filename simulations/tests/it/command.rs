@@ -141,12 +141,12 @@ statements:
 }
 
 #[test]
-fn restricted_workers_join_after_an_upgrade_and_return_after_their_removal() {
+fn restricted_workers_outlast_an_upgrade_and_return_after_their_removal() {
     let nodes = "{ name: one }, { name: w1, roles: [worker] }, { name: w2, roles: [worker] }";
     let topology = ALONE.replace("{ name: one }", nodes);
     let run = |flags: &str| simulate(Some(&topology), &format!("--seconds 2 --log greylag=info {flags}"));
     let upgraded = run("--faults rolling-upgrade").expect(0, &["1 passed"]).text;
-    assert_eq!(upgraded.split_once("fault 1 ends").unwrap().1.matches("joined the mesh").count(), 2);
+    assert_eq!(upgraded.split_once("fault 1 ends").unwrap().0.matches("joined the mesh").count(), 2);
     run("--faults expired-certificate --seed 5").expect(0, &["setting its identity aside", "1 passed"]);
     let mixed = topology.replacen("[worker]", "[worker, policy]", 1);
     simulate(Some(&mixed), "").expect(2, &["goes with no other role"]);
