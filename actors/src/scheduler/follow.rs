@@ -29,6 +29,7 @@ use tokio::time::sleep;
 use super::{
     core::{COPY_PAUSE_FACTOR, COPY_PAUSE_MS_MAX},
     definition::Definition,
+    increment::is_published,
     report::shorten,
     slots::name_slot,
     statements::JobStatements,
@@ -136,9 +137,7 @@ impl<'a> Round<'a> {
     ) -> Result<(Option<String>, Capture)> {
         let capture = self.get_progress();
         let Self { reader, changes } = self;
-        let is_as_published = reader.published.is_some_and(|published| {
-            published.stored.name == stored.name && published.stored.fingerprint == stored.fingerprint
-        });
+        let is_as_published = reader.published.is_some_and(|published| is_published(stored, published));
         match changes {
             Changes::Known(announced, rows) if is_as_published => {
                 let staged =

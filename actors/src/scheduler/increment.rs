@@ -63,9 +63,15 @@ pub(super) fn write_query(definition: &Definition<'_>, staging: &Staging) -> Str
 }
 
 /// An increment is added only to the published version, and only if the present definition has computed that from the
-/// same tables. The latest version is another one if somebody else has written to the table.
+/// same tables.
 fn can_extend(definition: &Definition<'_>, stored: &StoredVersion, published: &Publication) -> bool {
-    stored.name == published.stored.name && definition.has_computed(published)
+    is_published(stored, published) && definition.has_computed(published)
+}
+
+/// Returns whether the table's latest version is the published one, and is whole. It has another name if somebody else
+/// has written to the table, and no fingerprint if it has lost a file.
+pub(super) fn is_published(stored: &StoredVersion, published: &Publication) -> bool {
+    stored.name == published.stored.name && stored.fingerprint == published.stored.fingerprint
 }
 
 /// Returns the value from which rows are computed again, or `None` if it lies before all values of its type. Values are
