@@ -531,7 +531,8 @@ mod tests {
     fn names_end_with_their_unit_and_counters_with_total() {
         for metric in METRICS {
             assert_eq!(metric.kind == Sum, metric.name.ends_with("_total"), "{}", metric.name);
-            let is_duration = metric.name.ends_with("_seconds") && !metric.name.ends_with("_timestamp_seconds");
+            let is_reading = ["_timestamp_seconds", "_lag_seconds"].iter().any(|end| metric.name.ends_with(end));
+            let is_duration = metric.name.ends_with("_seconds") && !is_reading;
             assert_eq!(metric.kind == Histogram, is_duration, "{}", metric.name);
         }
         assert!(SECONDS_BUCKETS.is_sorted());

@@ -8,7 +8,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
     duration::DAY,
     level::Level,
-    state::{Allowed, Resource},
+    state::Resource,
     statement::{AdminCall, AdminReply, SessionOptions},
 };
 
@@ -73,9 +73,6 @@ pub async fn start_machines(run: &Run) -> Result<()> {
     for latecomer in growth.iter().flat_map(|growth| &growth.latecomers) {
         run.machines[*latecomer].is_latecomer.set(true);
     }
-    for machine in run.machines.iter().filter(|machine| needs_upgrade(run, machine)) {
-        machine.is_latecomer.set(true);
-    }
     for machine in founders.iter().map(|founder| &run.machines[*founder]) {
         let seeds = founders.iter().filter(|_| founders.len() > 1).map(|founder| make_address(*founder).to_string());
         let config = configure_node(run, machine, FOUNDING_TOKEN.into());
@@ -128,12 +125,6 @@ fn configure_node(run: &Run, machine: &Machine, token: String) -> NodeConfig {
 fn find_former_level(run: &Run) -> Option<Level> {
     let is_upgraded_later = run.job.faults.iter().any(|fault| fault.kind == FaultKind::RollingUpgrade);
     is_upgraded_later.then_some(Level(Level::NEWEST.0 - 1))
-}
-
-/// Returns whether a machine has a role that the mesh gets only with its upgrade.
-pub fn needs_upgrade(run: &Run, machine: &Machine) -> bool {
-    let needed = machine.spec.allowed.iter().flatten().map(Allowed::level).max();
-    find_former_level(run).is_some_and(|former| needed > Some(former))
 }
 
 /// Has a machine join that the mesh has begun without.

@@ -146,7 +146,8 @@ fn restricted_workers_outlast_an_upgrade_and_return_after_their_removal() {
     let topology = ALONE.replace("{ name: one }", nodes);
     let run = |flags: &str| simulate(Some(&topology), &format!("--seconds 2 --log greylag=info {flags}"));
     let upgraded = run("--faults rolling-upgrade").expect(0, &["1 passed"]).text;
-    assert_eq!(upgraded.split_once("fault 1 ends").unwrap().0.matches("joined the mesh").count(), 2);
+    let during = upgraded.split_once("fault 1 begins").unwrap().1.split_once("fault 1 ends").unwrap().0;
+    assert_eq!(during.matches("joined the mesh").count(), 3, "{during}");
     run("--faults expired-certificate --seed 5").expect(0, &["setting its identity aside", "1 passed"]);
     let mixed = topology.replacen("[worker]", "[worker, policy]", 1);
     simulate(Some(&mixed), "").expect(2, &["goes with no other role"]);

@@ -7,7 +7,7 @@ use super::{Injection, name_machines};
 use crate::run::{
     context::{await_condition, limit_time, pause},
     judge::{make_reader, write_reader_policy},
-    operator::{add_latecomer, call_admin, call_until, declare_resource, needs_upgrade, upgrade_mesh},
+    operator::{add_latecomer, call_admin, call_until, declare_resource, upgrade_mesh},
 };
 
 /// So many that the log is compacted, and a node that was away needs a snapshot.
@@ -31,7 +31,7 @@ impl Injection<'_> {
     /// The machines that the mesh has begun without join one after the other.
     pub(super) async fn grow_mesh(&mut self) -> Result<()> {
         let mut latecomers = self.shuffle_machines();
-        latecomers.retain(|machine| machine.is_latecomer.get() && !needs_upgrade(self.run, machine));
+        latecomers.retain(|machine| machine.is_latecomer.get());
         self.begin_episode(format!("the mesh grows by {}", name_machines(&latecomers)), &[]);
         for machine in &latecomers {
             add_latecomer(self.run, machine).await?;
@@ -40,13 +40,9 @@ impl Injection<'_> {
         Ok(())
     }
 
-    pub(super) async fn upgrade_nodes(&mut self) -> Result<()> {
+    pub(super) async fn upgrade_nodes(&mut self) {
         self.begin_episode("rolling upgrade".into(), &[]);
         upgrade_mesh(self.run, &self.shuffle_machines()).await;
-        for machine in self.run.machines.iter().filter(|machine| needs_upgrade(self.run, machine)) {
-            add_latecomer(self.run, machine).await?;
-        }
-        Ok(())
     }
 
     pub(super) async fn revoke_reader(&mut self) -> Result<()> {

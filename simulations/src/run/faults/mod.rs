@@ -46,7 +46,7 @@ pub async fn inject_fault(run: &Run, fault: &Fault) -> Result<Option<usize>> {
         FaultKind::SourceDeath => injection.kill_source().await,
         FaultKind::SourceChange => injection.change_source().await,
         FaultKind::Drain => injection.drain_node().await,
-        FaultKind::RollingUpgrade => injection.upgrade_nodes().await?,
+        FaultKind::RollingUpgrade => injection.upgrade_nodes().await,
         FaultKind::PolicyChange => injection.revoke_reader().await?,
         FaultKind::LogBurst => injection.grow_log().await,
     }
