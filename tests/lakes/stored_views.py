@@ -74,5 +74,5 @@ def create(mesh: Mesh, name: str, rest: str, seconds: float = PATIENCE_SECONDS) 
 
 def read_delta(path: Path | str, options: dict[str, str] | None = None) -> list[Row]:
     """Returns the sorted rows of a Delta table, as `deltalake` reads them. NULL comes first."""
-    rows = DeltaTable(path, storage_options=options).to_pyarrow_table().to_pylist()
+    rows = DeltaTable(path, storage_options=options).to_pyarrow_table(engine="datafusion").to_pylist()
     return sorted((tuple(row.values()) for row in rows), key=lambda row: [(value is not None, value) for value in row])

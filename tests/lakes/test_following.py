@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 
 import psycopg
 import pytest
+from deltalake import DeltaTable
 
 from manual import list_examples
 from mesh import Refusal, Source
@@ -191,6 +192,42 @@ def test_odd_keys_and_values_arrive_by_changes_alone(mesh, server, declare):
         assert mesh.rows("SELECT count(*), min(length(body)) FROM marts.odd") == [(5, 32 * 999)]
         assert {describe(mesh, name, "copy_reason") for name in queries} == {"the view had no rows"}
     server.run("ALTER ROLE reader RESET ALL")
+
+
+def test_changes_all_over_a_table_mark_rows_and_seldom_copy_a_file(mesh, server, declare):
+    def change(sql):
+        """Returns the names of the stored table's files afterwards."""
+        server.run(sql)
+        mesh.rows("REFRESH MATERIALIZED VIEW copy")
+        expected = server.run("SELECT * FROM wide ORDER BY id")
+        assert read_delta(marts / "copy") == expected, sql
+        for summary in ["count(*)", "min(id), max(id), sum(total)", "count(*) FILTER (WHERE id < 50 AND part = 1)"]:
+            assert mesh.rows(f"SELECT {summary} FROM views.copy") == server.run(f"SELECT {summary} FROM wide"), sql
+        assert describe(mesh, "copy", "rows") == len(expected)
+        return set(DeltaTable(marts / "copy").file_uris())
+
+    tables = """CREATE TABLE wide AS SELECT n AS id, n % 2 AS part, 0 AS total, encode(sha512(n::text::bytea), 'hex') AS note
+        FROM generate_series(1, 12000) n; ALTER TABLE wide ADD PRIMARY KEY (id)"""
+    # The contract sees the staged version, in which a replaced row must be gone too.
+    checks = "{once: '(SELECT 1 FROM marts.copy GROUP BY id HAVING count(*) > 1)'}"
+    with declare(tables, "wide") as marts:
+        mesh.apply("contract.yaml", f"{{kind: Contract, name: greylag.views.copy, checks: {checks}}}")
+        follow(mesh, "copy", "SELECT * FROM shop.wide", "REFRESH EVERY 1 hour PARTITION BY (part)")
+        first = set(DeltaTable(marts / "copy").file_uris())
+        assert first == change("DELETE FROM wide WHERE id IN (1, 2, 12000)")
+        # So many commits bring a checkpoint and a compaction.
+        for step in range(3, 14):
+            assert first < change(f"UPDATE wide SET total = total + 1, part = 1 - part WHERE id % {50 * step} < 2")
+        version = describe(mesh, "copy", "version")
+        change("UPDATE wide SET total = total WHERE id % 100 < 4")
+        assert describe(mesh, "copy", "version") == version
+        assert len(first & change("DELETE FROM wide WHERE id > 8000")) == 1
+        assert not first & change("DELETE FROM wide WHERE id % 7 = 0")
+        assert describe(mesh, "copy", "copy_reason") == "the view had no rows"
+
+        DeltaTable(marts / "copy").alter.set_table_properties({"delta.enableDeletionVectors": "false"})
+        copied = change("UPDATE wide SET total = -1")
+        assert not copied & change("DELETE FROM wide WHERE id % 100 < 4")
 
 
 def test_each_gap_in_the_changes_leads_to_a_copy(mesh, server, declare):

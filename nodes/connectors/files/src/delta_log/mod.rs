@@ -28,6 +28,10 @@ use crate::{
     table::{Wanted, find_moment},
 };
 
+/// The columns in which the kernel lists the JSON of a file's statistics, and the descriptor of its deletion vector.
+pub(crate) const STATISTICS_TEXT: &str = "stats";
+pub(crate) const VECTOR: &str = "deletionVector";
+
 pub(crate) fn name_version(snapshot: &Snapshot) -> String {
     format!("{}/{}", snapshot.table_configuration().metadata().id(), snapshot.version())
 }
@@ -77,34 +81,42 @@ impl Log {
 
     /// Returns the files of a snapshot, sorted by path.
     pub(crate) fn list_files(&self, snapshot: &SnapshotRef, most: usize) -> Result<Vec<ScanFile>> {
-        Ok(self.replay(snapshot, StatsOptions::json_only(), most)?.0)
+        Ok(self.replay(snapshot, StatsOptions::json_only(), &[], most)?.0)
+    }
+
+    /// Also returns the columns [`STATISTICS_TEXT`] and [`VECTOR`], with a row for each file.
+    pub(crate) fn list_files_with_actions(&self, snapshot: &SnapshotRef, most: usize) -> Result<Replayed> {
+        self.replay(snapshot, StatsOptions::json_only(), &[STATISTICS_TEXT, VECTOR], most)
     }
 
     /// Also returns the statistics of the files in their columns' types, with a row for each file. Statistics that the
     /// kernel cannot parse are left out.
     pub(crate) fn list_files_with_statistics(&self, snapshot: &SnapshotRef, most: usize) -> Result<Replayed> {
-        match self.replay(snapshot, StatsOptions::all(), most) {
+        match self.replay(snapshot, StatsOptions::all(), &["stats_parsed"], most) {
             Err(error) if error.code == ErrorCode::SourceRefused => Ok((self.list_files(snapshot, most)?, None)),
-            replayed => replayed,
+            Err(error) => Err(error),
+            Ok((files, columns)) => Ok((files, columns.and_then(|columns| columns.column(0).as_struct_opt().cloned()))),
         }
     }
 
-    fn replay(&self, snapshot: &SnapshotRef, wanted: StatsOptions, most: usize) -> Result<Replayed> {
+    fn replay(&self, snapshot: &SnapshotRef, wanted: StatsOptions, names: &[&str], most: usize) -> Result<Replayed> {
         let scan = snapshot.clone().scan_builder().with_stats(wanted).build().map_err(|error| self.translate(error))?;
         let mut files = Vec::new();
-        let mut statistics = Vec::new();
+        let mut columns = Vec::new();
         for batch in scan.scan_metadata(self.engine.as_ref()).map_err(|error| self.translate(error))? {
             let batch = batch.map_err(|error| self.translate(error))?;
             files = batch.visit_scan_files(files, Vec::push).map_err(|error| self.translate(error))?;
             if files.len() > most {
                 return Err(refuse_count(most));
             }
-            statistics.extend(read_statistics(batch));
+            if !names.is_empty() {
+                columns.extend(read_columns(batch, names));
+            }
         }
         let mut files: Vec<(ScanFile, u64)> = files.into_iter().zip(0..).collect();
         files.sort_by(|(one, _), (other, _)| one.path.cmp(&other.path));
         let (files, order): (Vec<ScanFile>, Vec<u64>) = files.into_iter().unzip();
-        Ok((files, arrange_statistics(&statistics, order)))
+        Ok((files, arrange_rows(&columns, order)))
     }
 
     /// Returns the positions that a deletion vector has, in ascending order.
@@ -115,18 +127,21 @@ impl Log {
     }
 }
 
-/// The files of a snapshot, and their statistics if all are known.
+/// The files of a snapshot, and some columns about them if these are known for all.
 pub(crate) type Replayed = (Vec<ScanFile>, Option<StructArray>);
 
-/// Returns the statistics of the files that the kernel's visitor finds in a batch.
-fn read_statistics(batch: ScanMetadata) -> Option<ArrayRef> {
+/// Returns these columns for the files that the kernel's visitor finds in a batch.
+fn read_columns(batch: ScanMetadata, names: &[&str]) -> Option<ArrayRef> {
     let selected = batch.scan_files.apply_selection_vector().and_then(ArrowEngineData::try_from_engine_data).ok()?;
     let rows = RecordBatch::from(*selected);
-    filter(rows.column_by_name("stats_parsed")?, &is_not_null(rows.column_by_name("path")?).ok()?).ok()
+    let positions: Vec<usize> =
+        names.iter().map(|name| rows.schema_ref().index_of(name).ok()).collect::<Option<_>>()?;
+    let columns = StructArray::from(rows.project(&positions).ok()?);
+    filter(&columns, &is_not_null(rows.column_by_name("path")?).ok()?).ok()
 }
 
-/// Joins the statistics of all batches, and takes their rows in this order.
-fn arrange_statistics(batches: &[ArrayRef], order: Vec<u64>) -> Option<StructArray> {
+/// Joins all batches, and takes their rows in this order.
+fn arrange_rows(batches: &[ArrayRef], order: Vec<u64>) -> Option<StructArray> {
     let all = concat(&batches.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>()).ok()?;
     if all.len() != order.len() {
         return None;

@@ -7,7 +7,6 @@ mod catalog;
 mod delta;
 mod iceberg;
 mod load_once;
-mod positions;
 
 use std::{collections::VecDeque, sync::Arc};
 

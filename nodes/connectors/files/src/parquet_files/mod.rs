@@ -9,6 +9,7 @@
 //! | `reader`, `adapter`, `defaults`, `julian` | read the columns of a file in the table's types |
 //! | `late_columns` | decides whether other columns are decoded only for the rows that meet the conditions |
 //! | `selective`, `chained` | scan for keys or around deleted rows, and scan very many files |
+//! | `positions` | marks the deleted rows of a row group |
 
 mod adapter;
 mod chained;
@@ -21,6 +22,7 @@ mod footer;
 mod julian;
 mod late_columns;
 mod mapping;
+pub(crate) mod positions;
 mod reader;
 mod rebuild;
 mod sample;

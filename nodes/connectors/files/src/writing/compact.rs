@@ -10,28 +10,24 @@ use greylag_protocol::Result;
 use super::{
     data_file::DataFile,
     features::Effect,
-    file_writer::{FILE_BYTES, FileWriter},
+    file_writer::{FILE_BYTES, FOLLOWED_FILE_BYTES, FileWriter},
     log::{Commit, TableLog, TableVersion},
     names::name_staged,
     reader::read_rows,
 };
 
-/// Size up to which a file counts as small.
-const SMALL_BYTES: u64 = 8 << 20;
-/// The same for a followed table, whose files are small on purpose.
-const FOLLOWED_SMALL_BYTES: u64 = 256 << 10;
+/// A file counts as small if so many of its size fit into a full one.
+const SMALL_SHARE: u64 = 4;
 /// Size up to which a file is merged whatever the size of the others is.
 const TINY_BYTES: u64 = 256 << 10;
 /// Number of small files at which a partition is compacted.
 const SMALL_FILES_MAX: usize = 10;
-/// Most bytes that one compaction reads, so that it does not hold up its writer for long.
-const MERGED_BYTES_MAX: u64 = FILE_BYTES as u64;
 
 /// Returns the version after a compaction, or `latest` if none is due. A failure is only logged, because the rows are the
 /// same either way.
 pub(super) async fn compact_if_due(log: &TableLog, latest: TableVersion) -> TableVersion {
-    let small_bytes = if latest.definition.follows() { FOLLOWED_SMALL_BYTES } else { SMALL_BYTES };
-    let groups = choose_groups(&latest.files, small_bytes);
+    let full_bytes = if latest.definition.follows() { FOLLOWED_FILE_BYTES } else { FILE_BYTES };
+    let groups = choose_groups(&latest.files, full_bytes as u64);
     if groups.is_empty() {
         return latest;
     }
@@ -44,14 +40,15 @@ pub(super) async fn compact_if_due(log: &TableLog, latest: TableVersion) -> Tabl
     }
 }
 
-/// Chooses the files to merge, with one group for each partition.
-fn choose_groups(files: &[DataFile], small_bytes: u64) -> Vec<Vec<DataFile>> {
+/// Chooses the files to merge, with one group for each partition. Together they have at most the size of a full file, so
+/// that a compaction does not hold up its writer for long.
+fn choose_groups(files: &[DataFile], full_bytes: u64) -> Vec<Vec<DataFile>> {
     let mut partitions = BTreeMap::<_, Vec<&DataFile>>::new();
-    for file in files.iter().filter(|file| file.bytes <= small_bytes) {
+    for file in files.iter().filter(|file| file.bytes <= full_bytes / SMALL_SHARE) {
         partitions.entry(&file.partition).or_default().push(file);
     }
     let mut groups = Vec::new();
-    let mut room = MERGED_BYTES_MAX;
+    let mut room = full_bytes;
     for mut small in partitions.into_values().filter(|small| small.len() >= SMALL_FILES_MAX) {
         small.sort_by_key(|file| file.bytes);
         let mut group = Vec::new();
@@ -103,11 +100,12 @@ mod tests {
     #[test]
     fn appends_leave_few_files_and_seldom_write_a_row_again() {
         const APPEND_BYTES: u64 = 40_000;
+        const SMALL_BYTES: u64 = FILE_BYTES as u64 / SMALL_SHARE;
         let mut files = Vec::new();
         let mut rewritten_bytes = 0;
         for append in 1..=5_000 {
             files.push(DataFile { path: append.to_string(), bytes: APPEND_BYTES, ..DataFile::default() });
-            for group in choose_groups(&files, SMALL_BYTES) {
+            for group in choose_groups(&files, FILE_BYTES as u64) {
                 let bytes = group.iter().map(|file| file.bytes).sum();
                 files.retain(|file| group.iter().all(|merged| merged.path != file.path));
                 files.push(DataFile { path: format!("merged {append}"), bytes, ..DataFile::default() });

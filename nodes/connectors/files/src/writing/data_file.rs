@@ -10,8 +10,11 @@ use arrow::{
 use delta_kernel::scan::state::ScanFile;
 use greylag_protocol::{MeshError, Result};
 use object_store::path::Path;
+use roaring::RoaringTreemap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+
+use super::deletion_vector::DeletionVector;
 
 /// The text of each partition column's value, by the column's name.
 pub(super) type PartitionValues = BTreeMap<String, Option<String>>;
@@ -21,13 +24,15 @@ pub(super) struct DataFile {
     /// The path within the table's folder, encoded as in the log.
     pub path: String,
     pub bytes: u64,
-    /// It is 0 if the log does not say.
+    /// It includes the deleted rows, and is 0 if the log does not say.
     pub rows: u64,
     #[serde(default)]
     pub partition: PartitionValues,
-    /// The JSON of its statistics. Only a file that has just been written has it.
+    /// The JSON of its statistics. Only a file that has just been written has it, and one of a followed table.
     #[serde(default)]
     pub statistics: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vector: Option<DeletionVector>,
 }
 
 impl DataFile {
@@ -40,7 +45,27 @@ impl DataFile {
             rows: listed.stats.map_or(0, |stats| stats.num_records),
             path: listed.path,
             statistics: None,
+            vector: None,
         }
+    }
+
+    pub(super) fn count_live_rows(&self) -> u64 {
+        self.rows.saturating_sub(self.vector.as_ref().map_or(0, |vector| vector.cardinality))
+    }
+
+    pub(super) fn decode_deleted(&self) -> Result<RoaringTreemap> {
+        self.vector.as_ref().map_or_else(|| Ok(RoaringTreemap::new()), DeletionVector::decode)
+    }
+
+    /// Returns the same file with these as its deleted rows.
+    pub(super) fn mark_deleted(&self, positions: &RoaringTreemap) -> Result<Self> {
+        let mut marked = self.clone();
+        // The least and the greatest value may be among the deleted ones from now on.
+        if self.vector.is_none() {
+            marked.statistics = self.statistics.as_ref().map(|json| json.replacen('{', r#"{"tightBounds":false,"#, 1));
+        }
+        marked.vector = Some(DeletionVector::encode(positions)?);
+        Ok(marked)
     }
 
     /// Returns the value of a partition column as an array of this length, or `None` for any other column.
@@ -64,18 +89,27 @@ impl DataFile {
         if let Some(statistics) = self.statistics.clone().or(counted) {
             add["stats"] = statistics.into();
         }
-        json!({"add": add})
+        json!({"add": self.attach_vector(add)})
     }
 
     pub(super) fn write_removal(&self, now_unix_ms: u64, changes_data: bool) -> Value {
-        json!({"remove": {
+        let remove = json!({
             "path": self.path,
             "deletionTimestamp": now_unix_ms,
             "dataChange": changes_data,
             "extendedFileMetadata": true,
             "partitionValues": self.partition,
             "size": self.bytes,
-        }})
+        });
+        json!({"remove": self.attach_vector(remove)})
+    }
+
+    /// The log knows a file by its path together with its vector.
+    fn attach_vector(&self, mut action: Value) -> Value {
+        if let Some(vector) = &self.vector {
+            action["deletionVector"] = json!(vector);
+        }
+        action
     }
 }
 

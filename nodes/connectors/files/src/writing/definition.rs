@@ -14,12 +14,14 @@ use greylag_protocol::{MeshError, Result, state::FOLLOWED_RETENTION_MAX};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use super::features::Protocol;
+use super::features::{DELETION_VECTORS, LOCAL_TIMESTAMPS, Protocol};
 
 /// The property with `StoredVersion::fingerprint`.
 pub(super) const FINGERPRINT: &str = "greylag.fingerprint";
 /// The property of a table whose view follows a table of a database.
 const FOLLOWS: &str = "greylag.follows";
+/// The property that lets writers add deletion vectors.
+const ENABLES_VECTORS: &str = "delta.enableDeletionVectors";
 /// The property that says for how long removed files are kept.
 const REMOVED_FILE_RETENTION: &str = "delta.deletedFileRetentionDuration";
 /// The property with the value that the mesh has given the former one. Any other value comes from another writer.
@@ -84,12 +86,21 @@ impl Definition {
         !self.get_property(FOLLOWS).is_empty()
     }
 
+    /// A followed table may have deletion vectors, unless another program has switched them off.
     pub(super) fn set_follows(&mut self, follows: bool) {
-        if follows {
-            self.set_property(FOLLOWS, "true".to_owned());
-        } else {
+        if !follows {
             self.metadata.configuration.remove(FOLLOWS);
+            return;
         }
+        self.set_property(FOLLOWS, "true".to_owned());
+        self.metadata.configuration.entry(ENABLES_VECTORS.to_owned()).or_insert_with(|| "true".to_owned());
+        if self.allows_deletion_vectors() {
+            self.protocol.add_feature(DELETION_VECTORS);
+        }
+    }
+
+    pub(super) fn allows_deletion_vectors(&self) -> bool {
+        self.get_property(ENABLES_VECTORS).eq_ignore_ascii_case("true")
     }
 
     /// Returns how long replaced versions stay readable in a source with this retention.
@@ -143,7 +154,7 @@ impl Definition {
         self.metadata.schema_string = schema.to_string();
         self.metadata.partition_columns = partition_by.to_vec();
         if columns.flattened_fields().iter().any(|field| matches!(field.data_type(), DataType::Timestamp(_, None))) {
-            self.protocol.add_local_timestamps();
+            self.protocol.add_feature(LOCAL_TIMESTAMPS);
         }
         Ok(())
     }

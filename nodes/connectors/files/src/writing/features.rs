@@ -5,7 +5,9 @@
 use greylag_protocol::{MeshError, Result};
 use serde::{Deserialize, Serialize};
 
-const LOCAL_TIMESTAMPS: &str = "timestampNtz";
+/// The feature for timestamps without a time zone.
+pub(super) const LOCAL_TIMESTAMPS: &str = "timestampNtz";
+pub(super) const DELETION_VECTORS: &str = "deletionVectors";
 /// The reader and writer versions from which on a protocol lists its features.
 const LISTING_READER: u32 = 3;
 const LISTING_WRITER: u32 = 7;
@@ -21,7 +23,7 @@ const IMPLIED: [(&str, u32); 7] = [
     ("identityColumns", 6),
 ];
 /// Further features that a table may list. They ask nothing of a writer that does not use them.
-const HARMLESS: [&str; 4] = [LOCAL_TIMESTAMPS, "deletionVectors", "domainMetadata", "vacuumProtocolCheck"];
+const HARMLESS: [&str; 4] = [LOCAL_TIMESTAMPS, DELETION_VECTORS, "domainMetadata", "vacuumProtocolCheck"];
 
 /// The beginnings of keys in a column's metadata that ask for what the mesh cannot do, and their names in errors.
 const COLUMN_DEMANDS: [(&str, &str); 3] = [
@@ -46,8 +48,8 @@ impl Protocol {
     pub(super) const OLDEST: Self =
         Self { min_reader_version: 1, min_writer_version: 2, reader_features: None, writer_features: None };
 
-    /// Adds the feature for timestamps without a time zone, and keeps all that the protocol has.
-    pub(super) fn add_local_timestamps(&mut self) {
+    /// Adds a feature of both readers and writers, and keeps all that the protocol has.
+    pub(super) fn add_feature(&mut self, feature: &str) {
         let writer_version = self.min_writer_version;
         let maps_columns = self.min_reader_version == 2;
         let writer_features = self.writer_features.get_or_insert_with(|| {
@@ -57,8 +59,8 @@ impl Protocol {
         let reader_features =
             self.reader_features.get_or_insert_with(|| Vec::from_iter(maps_columns.then(|| "columnMapping".into())));
         for features in [writer_features, reader_features] {
-            if !features.iter().any(|name| name == LOCAL_TIMESTAMPS) {
-                features.push(LOCAL_TIMESTAMPS.to_owned());
+            if !features.iter().any(|name| name == feature) {
+                features.push(feature.to_owned());
             }
         }
         self.min_reader_version = LISTING_READER;
@@ -83,7 +85,7 @@ pub(super) enum Effect {
     Keeps,
     /// It removes files, and copies none of their rows.
     DropsFiles,
-    /// It removes files, and copies some of their rows.
+    /// It removes files, and keeps some of their rows.
     RewritesFiles,
 }
 

@@ -37,12 +37,12 @@ use super::{
 
 /// Size at which a file is closed.
 pub(super) const FILE_BYTES: usize = 32 << 20;
+/// The same for a followed table. A refresh waits while one of its files is copied without its deleted rows.
+pub(super) const FOLLOWED_FILE_BYTES: usize = 4 << 20;
 /// Size of all unfinished files at which the largest is closed.
 const OPEN_BYTES_MAX: usize = 64 << 20;
 /// Size in memory at which the waiting rows of a partition become a row group.
 const GROUP_BYTES: usize = 16 << 20;
-/// The same for a followed table. Each of its files has one row group, because a changed row rewrites its file.
-const FOLLOWED_GROUP_BYTES: usize = 8 << 20;
 /// Size of the waiting rows of all partitions at which those of the largest become a row group.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 /// The bytes that a column of a batch takes besides its values.
@@ -66,7 +66,6 @@ pub(super) struct FileWriter<'a> {
     file_schema: SchemaRef,
     encoders: ArrowRowGroupWriterFactory,
     threads: usize,
-    group_bytes: usize,
     file_bytes: usize,
     partitions: BTreeSet<PartitionValues>,
     waiting: BTreeMap<PartitionValues, WaitingRows>,
@@ -97,8 +96,7 @@ impl<'a> FileWriter<'a> {
             file_schema,
             encoders,
             threads: std::thread::available_parallelism().map_or(1, usize::from).min(ENCODINGS_MAX),
-            group_bytes: if definition.follows() { FOLLOWED_GROUP_BYTES } else { GROUP_BYTES },
-            file_bytes: if definition.follows() { 0 } else { FILE_BYTES },
+            file_bytes: if definition.follows() { FOLLOWED_FILE_BYTES } else { FILE_BYTES },
             partitions: BTreeSet::new(),
             waiting: BTreeMap::new(),
             waiting_bytes: 0,
@@ -117,7 +115,7 @@ impl<'a> FileWriter<'a> {
             waiting.batches.push(rows);
             waiting.bytes += bytes;
             self.waiting_bytes += bytes;
-            if waiting.bytes >= self.group_bytes {
+            if waiting.bytes >= GROUP_BYTES {
                 self.begin_encoding(partition).await?;
             }
         }
@@ -223,6 +221,7 @@ impl<'a> FileWriter<'a> {
             rows: footer.file_metadata().num_rows().unsigned_abs(),
             partition,
             statistics: Some(write_statistics(&footer, &self.file_schema, |_| true)),
+            vector: None,
         });
         self.folder.create_file(path, content).await
     }

@@ -6,7 +6,10 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use arrow::datatypes::SchemaRef;
+use arrow::{
+    array::{Array, AsArray, StructArray},
+    datatypes::SchemaRef,
+};
 use delta_kernel::SnapshotRef;
 use greylag_connectors_base::threads::blocking;
 use greylag_protocol::{MeshError, Result, messages::write::can_partition, state::StoredVersion, versions::AsOf};
@@ -15,12 +18,13 @@ use serde_json::json;
 use super::{
     data_file::DataFile,
     definition::{Definition, FINGERPRINT},
+    deletion_vector::DeletionVector,
     features::{Effect, find_column_demand, find_property_demand, refuse_demand},
     folder::TableFolder,
     names::{LOG_FOLDER, find_run, name_commit},
 };
 use crate::{
-    delta_log::{Log, engine::ConfinedEngine, name_version},
+    delta_log::{Log, STATISTICS_TEXT, VECTOR, engine::ConfinedEngine, name_version},
     store::join_path,
     table::Wanted,
 };
@@ -199,27 +203,48 @@ impl TableLog {
     fn describe_snapshot(&self, kernel_log: &Log, snapshot: SnapshotRef) -> Result<TableVersion> {
         let run = self.read_run(kernel_log, &snapshot)?;
         let definition = Definition::read(&snapshot)?;
-        let listed = kernel_log.list_files(&snapshot, self.folder.context.settings.files_max)?;
-        // Only other programs write deletion vectors, and rewriting such a file would bring its deleted rows back.
-        if listed.iter().any(|file| file.dv_info.has_vector()) {
-            return refuse_demand(&self.folder.path, "a deletion vector");
-        }
-        let describe = |file| DataFile::describe(file, definition.get_partition_columns());
-        let files: Vec<DataFile> = listed.into_iter().map(describe).collect();
+        let files = self.list_files(kernel_log, &snapshot, &definition)?;
         let version = StoredVersion {
             number: snapshot.version(),
             name: name_version(&snapshot),
             run,
             fingerprint: definition.get_property(FINGERPRINT).to_owned(),
             watermark: None,
-            rows: files.iter().map(|file| file.rows).sum(),
+            rows: files.iter().map(DataFile::count_live_rows).sum(),
             only_grew: false,
         };
         Ok(TableVersion { version, definition, files, snapshot })
+    }
+
+    fn list_files(&self, kernel_log: &Log, snapshot: &SnapshotRef, definition: &Definition) -> Result<Vec<DataFile>> {
+        let files_max = self.folder.context.settings.files_max;
+        let describe = |file| DataFile::describe(file, definition.get_partition_columns());
+        if !definition.follows() {
+            let listed = kernel_log.list_files(snapshot, files_max)?;
+            if listed.iter().any(|file| file.dv_info.has_vector()) {
+                return refuse_demand(&self.folder.path, "a deletion vector");
+            }
+            return Ok(listed.into_iter().map(describe).collect());
+        }
+        let (listed, actions) = kernel_log.list_files_with_actions(snapshot, files_max)?;
+        let completed = listed.into_iter().map(describe).enumerate();
+        let files: Option<_> = completed.map(|(row, file)| complete_file(file, actions.as_ref()?, row)).collect();
+        files.ok_or_else(|| MeshError::internal("the Delta kernel has listed files in an unknown form"))
     }
 
     fn refuse_foreign(&self) -> MeshError {
         let message = format!("`{}` has files that this mesh has not written; move it away", self.folder.path);
         MeshError::source_refused(message)
     }
+}
+
+/// Adds what a commit has to repeat of a file's action when it marks rows of that file.
+fn complete_file(mut file: DataFile, actions: &StructArray, row: usize) -> Option<DataFile> {
+    let statistics = actions.column_by_name(STATISTICS_TEXT)?.as_string_opt::<i32>()?;
+    file.statistics = statistics.is_valid(row).then(|| statistics.value(row).to_owned());
+    let vectors = actions.column_by_name(VECTOR)?.as_struct_opt()?;
+    if vectors.is_valid(row) {
+        file.vector = Some(DeletionVector::read(vectors, row)?);
+    }
+    Some(file)
 }

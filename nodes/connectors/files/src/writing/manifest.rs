@@ -2,21 +2,23 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use arrow::datatypes::Schema;
-use datafusion::common::ScalarValue;
+use arrow::datatypes::{Schema, SchemaRef};
+use async_trait::async_trait;
+use datafusion::{catalog::Session, common::ScalarValue, logical_expr::Expr};
 use greylag_protocol::{MeshError, Result, schema::WireSchema};
 use serde::{Deserialize, Serialize};
 
 use super::{
     columns::restore_columns,
     data_file::{DataFile, decode_path},
+    deletion_vector::DeletedRows,
     errors::report_encoding_failure,
     folder::TableFolder,
     names::MANIFEST_SUFFIX,
 };
 use crate::{
     Context,
-    parquet_files::{ListedFiles, ParquetTable},
+    parquet_files::{Deletes, FileList, ListedFiles, ParquetFile, ParquetTable},
     partitions::Partitions,
     store::{Place, join_path},
     table::{Table, Version},
@@ -74,18 +76,48 @@ pub(crate) async fn open_staged(context: &Arc<Context>, place: &Place, path: &st
     let Manifest { columns: WireSchema(stored_columns), files, .. } = Manifest::read(&folder, name).await?;
     let (columns, meanings) = restore_columns(&stored_columns);
     let mut located = Vec::new();
+    let mut deletes = Vec::new();
     for file in &files {
         let whole_path = decode_path(&file.path).map_or_else(|| file.path.clone(), |own| join_path(path, own.as_ref()));
         let location = context.store.locate(place, &whole_path, file.bytes)?;
-        located.push((location, (file.rows > 0).then_some(file.rows)));
+        located.push((location, (file.rows > 0).then(|| file.count_live_rows())));
+        let deleted = file.decode_deleted()?;
+        deletes.push((!deleted.is_empty()).then(|| -> Arc<dyn Deletes> { Arc::new(DeletedRows(deleted)) }));
     }
     let rows = located.iter().map(|(_, rows)| *rows).sum();
-    let listed = Arc::new(ListedFiles { files: located, partitions: list_partitions(&stored_columns, &files)? });
-    let provider = Arc::new(ParquetTable::of_lake(context, &columns, listed, None));
+    let listed = ListedFiles { files: located, partitions: list_partitions(&stored_columns, &files)? };
+    let provider = Arc::new(ParquetTable::of_lake(context, &columns, Arc::new(StagedFiles { listed, deletes }), None));
     let bytes = files.iter().map(|file| file.bytes).sum();
     let table = Arc::new(Table { rows, bytes, ..Table::new(provider, &columns, &meanings) });
     let content = Some(name.to_owned());
     Ok(Version { table, name: name.to_owned(), shown: "staged rows".to_owned(), is_lasting: true, content })
+}
+
+/// The files of a staged version, and the deleted rows of each.
+#[derive(Debug)]
+struct StagedFiles {
+    listed: ListedFiles,
+    deletes: Vec<Option<Arc<dyn Deletes>>>,
+}
+
+#[async_trait]
+impl FileList for StagedFiles {
+    async fn select_files(
+        &self,
+        state: &dyn Session,
+        schema: &SchemaRef,
+        conditions: &[Expr],
+    ) -> Result<Vec<ParquetFile>> {
+        let mut files = self.listed.select_files(state, schema, conditions).await?;
+        for file in &mut files {
+            file.deletes.clone_from(&self.deletes[file.number]);
+        }
+        Ok(files)
+    }
+
+    async fn count_rows(&self) -> Result<Option<u64>> {
+        self.listed.count_rows().await
+    }
 }
 
 fn list_partitions(columns: &Schema, files: &[DataFile]) -> Result<Partitions> {

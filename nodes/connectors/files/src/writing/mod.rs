@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `steps` | answers the write requests for the table of a materialized view |
 //! | `stage`, `manifest` | merge a run's rows with the stored ones, and describe the version that they would make |
-//! | `changes` | applies the changes of a followed table |
+//! | `changes`, `deletion_vector` | apply the changes of a followed table, and mark the rows that they replace |
 //! | `table_steps`, `edit`, `table_versions` | answer the requests for a table that statements write, stage their rows, and find its versions |
 //! | `export` | writes the file of `COPY .. TO` |
 //! | `memories`, `segments` | commit changes of memories, in files that each have one owner |
@@ -30,6 +30,7 @@ mod columns;
 mod compact;
 mod data_file;
 mod definition;
+mod deletion_vector;
 mod edit;
 mod errors;
 mod export;

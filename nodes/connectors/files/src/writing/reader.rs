@@ -13,12 +13,14 @@ use greylag_protocol::{MeshError, Result, statement::BatchStream};
 use object_store::{ObjectStoreExt, path::Path};
 use parquet::{
     arrow::{
-        ParquetRecordBatchStreamBuilder, ProjectionMask, arrow_reader::ArrowReaderOptions,
+        ParquetRecordBatchStreamBuilder, ProjectionMask,
+        arrow_reader::{ArrowReaderOptions, RowSelection},
         async_reader::AsyncFileReader,
     },
     errors::{self, ParquetError},
     file::metadata::{ParquetMetaData, ParquetMetaDataReader},
 };
+use roaring::RoaringTreemap;
 
 use super::{
     data_file::{DataFile, decode_path},
@@ -30,8 +32,18 @@ const FOOTER_BYTES: usize = 8 << 10;
 const BATCH_ROWS: usize = 8_192;
 
 /// Reads these columns of a file, in their stated types. A column that the file lacks has the value of its partition, or
-/// else NULL.
+/// else NULL. Deleted rows are left out.
 pub(super) async fn read_rows(folder: &TableFolder, file: &DataFile, columns: &SchemaRef) -> Result<BatchStream> {
+    read_rows_except(folder, file, columns, &file.decode_deleted()?).await
+}
+
+/// Does the same, but leaves out the rows at these positions in place of the deleted ones.
+pub(super) async fn read_rows_except(
+    folder: &TableFolder,
+    file: &DataFile,
+    columns: &SchemaRef,
+    skipped: &RoaringTreemap,
+) -> Result<BatchStream> {
     // The errors of the store pass through the Parquet reader unchanged, so any other error means damage.
     let damage = MeshError::source_refused(format!("`{}/{}` is damaged", folder.path, file.path));
     let translate = move |error: ParquetError| find_cause(&error).unwrap_or_else(|| damage.clone());
@@ -39,7 +51,11 @@ pub(super) async fn read_rows(folder: &TableFolder, file: &DataFile, columns: &S
     let path = decode_path(&file.path).ok_or_else(outside)?;
     folder.check_unlinked(path.as_ref())?;
     let reader = RangeReader { folder: folder.clone(), path, bytes: file.bytes };
-    let builder = ParquetRecordBatchStreamBuilder::new(reader).await.map_err(&translate)?;
+    let mut builder = ParquetRecordBatchStreamBuilder::new(reader).await.map_err(&translate)?;
+    if !skipped.is_empty() {
+        let rows = builder.metadata().file_metadata().num_rows().unsigned_abs();
+        builder = builder.with_row_selection(select_others(skipped, rows));
+    }
 
     let stored = builder.schema().fields().iter().enumerate();
     let wanted = stored.filter(|(_, field)| columns.fields().iter().any(|own| is_named(own.name(), field.name())));
@@ -48,6 +64,12 @@ pub(super) async fn read_rows(folder: &TableFolder, file: &DataFile, columns: &S
     let file = file.clone();
     let columns = columns.clone();
     Ok(batches.map_err(translate).map(move |batch| conform_batch(&batch?, &file, &columns)).boxed())
+}
+
+fn select_others(skipped: &RoaringTreemap, rows: u64) -> RowSelection {
+    let ends = skipped.iter().take_while(|position| *position < rows).chain([rows]);
+    let gaps = ends.scan(0, |begin, end| Some(std::mem::replace(begin, end as usize + 1)..end as usize));
+    RowSelection::from_consecutive_ranges(gaps.filter(|gap| !gap.is_empty()), rows as usize)
 }
 
 /// Gives rows these columns, as [`read_rows`] does.

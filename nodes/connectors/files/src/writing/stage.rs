@@ -22,7 +22,7 @@ use greylag_protocol::{
 };
 
 use super::{
-    changes::ChangeWriter,
+    changes::{ChangeWriter, ChangedFiles},
     clean::{delete_staged, delete_unfinished},
     columns::{choose_columns, convert_batch},
     data_file::DataFile,
@@ -88,6 +88,8 @@ struct NewRows {
 /// The files that a refresh removes.
 struct Removal {
     files: Vec<DataFile>,
+    /// Those of them that come back with another deletion vector.
+    marked: Vec<DataFile>,
     effect: Effect,
     only_grew: bool,
 }
@@ -120,8 +122,10 @@ impl<'a> Stager<'a> {
             true => self.write_changes(rows, &mut writer).await?,
             false => self.write_rows(rows, &mut new, &mut writer).await?,
         };
-        let Some(Removal { files: removed, effect, only_grew }) = removal else { return Ok(WriteReply::Unchanged) };
-        let added = writer.finish().await?;
+        let Some(Removal { files: removed, marked, effect, only_grew }) = removal else {
+            return Ok(WriteReply::Unchanged);
+        };
+        let added = [writer.finish().await?, marked].concat();
         let commit = Commit {
             run: self.staging.run,
             definition: &self.definition,
@@ -149,11 +153,11 @@ impl<'a> Stager<'a> {
     }
 
     async fn write_changes(&self, changes: BatchStream, writer: &mut FileWriter<'_>) -> Result<Option<Removal>> {
-        let columns = &self.definition.columns;
-        let change_writer = ChangeWriter { log: self.log, base: self.base, columns, key: &self.merge.key };
-        Ok(change_writer.write_changes(changes, writer).await?.map(|files| {
+        let definition = &self.definition;
+        let change_writer = ChangeWriter { log: self.log, base: self.base, definition, key: &self.merge.key };
+        Ok(change_writer.write_changes(changes, writer).await?.map(|ChangedFiles { removed: files, marked }| {
             let effect = if files.is_empty() { Effect::Keeps } else { Effect::RewritesFiles };
-            Removal { files, effect, only_grew: false }
+            Removal { files, marked, effect, only_grew: false }
         }))
     }
 
@@ -213,7 +217,7 @@ impl<'a> Stager<'a> {
             self.check_written_keys(writer.close_files().await?, new.digest.rows).await?;
         }
         let effect = if self.base.files.is_empty() { Effect::Keeps } else { Effect::DropsFiles };
-        Ok(Some(Removal { files: self.base.files.clone(), effect, only_grew: false }))
+        Ok(Some(Removal { files: self.base.files.clone(), marked: Vec::new(), effect, only_grew: false }))
     }
 
     async fn digest_stored_rows(&self) -> Result<RowDigest> {
@@ -281,7 +285,7 @@ impl<'a> Stager<'a> {
             writer.close_files().await?;
         }
         let files = affected.into_iter().cloned().collect();
-        Ok(Some(Removal { files, effect, only_grew: settled == new.settled }))
+        Ok(Some(Removal { files, marked: Vec::new(), effect, only_grew: settled == new.settled }))
     }
 
     /// Returns the files with rows from the threshold on, and the digest of these rows.

@@ -23,11 +23,11 @@ use crate::{
     Context,
     delta_log::{Log, bounds::read_bounds},
     fault::external,
-    lakes::{
-        load_once::load_once,
+    lakes::load_once::load_once,
+    parquet_files::{
+        ColumnBounds, ColumnReader, Deletes, FileFilter, FileList, ParquetFile, RowGroup,
         positions::{Vector, mark_all_live, mark_deleted},
     },
-    parquet_files::{ColumnBounds, ColumnReader, Deletes, FileFilter, FileList, ParquetFile, RowGroup},
     partitions::Partitions,
     store::{Place, join_path},
 };

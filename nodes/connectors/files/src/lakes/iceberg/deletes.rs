@@ -26,8 +26,10 @@ use super::{
     storage::Storage,
 };
 use crate::{
-    lakes::positions::{mark_all_live, mark_deleted},
-    parquet_files::{ColumnReader, Deletes, ParquetFile, RowGroup},
+    parquet_files::{
+        ColumnReader, Deletes, ParquetFile, RowGroup,
+        positions::{mark_all_live, mark_deleted},
+    },
     partitions::describe_constants,
 };
 

@@ -4,17 +4,17 @@ use arrow::array::BooleanBufferBuilder;
 use datafusion::{error::Result, execution::memory_pool::MemoryReservation};
 use roaring::RoaringTreemap;
 
-use crate::parquet_files::{ColumnReader, RowGroup};
+use super::{ColumnReader, RowGroup};
 
 /// A deletion vector that is charged to its scan.
 #[derive(Debug)]
-pub(super) struct Vector {
+pub(crate) struct Vector {
     pub positions: RoaringTreemap,
     _charged: MemoryReservation,
 }
 
 impl Vector {
-    pub(super) fn new(positions: RoaringTreemap, reader: &dyn ColumnReader) -> Result<Self> {
+    pub(crate) fn new(positions: RoaringTreemap, reader: &dyn ColumnReader) -> Result<Self> {
         let charged = reader.reserve("a deletion vector");
         charged.try_grow(positions.serialized_size())?;
         Ok(Self { positions, _charged: charged })
@@ -22,14 +22,14 @@ impl Vector {
 }
 
 /// Returns a set bit for each row of the group.
-pub(super) fn mark_all_live(group: &RowGroup) -> BooleanBufferBuilder {
+pub(crate) fn mark_all_live(group: &RowGroup) -> BooleanBufferBuilder {
     let mut live = BooleanBufferBuilder::new(group.count_rows());
     live.append_n(group.count_rows(), true);
     live
 }
 
 /// Clears the bits of the group's rows that have one of these positions in the file.
-pub(super) fn mark_deleted(live: &mut BooleanBufferBuilder, group: &RowGroup, positions: &RoaringTreemap) {
+pub(crate) fn mark_deleted(live: &mut BooleanBufferBuilder, group: &RowGroup, positions: &RoaringTreemap) {
     let mut deleted = positions.iter();
     deleted.advance_to(group.rows.start);
     for position in deleted.take_while(|position| *position < group.rows.end) {
