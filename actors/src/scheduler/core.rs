@@ -35,6 +35,8 @@ const REDELIVERY_MS_MIN: u64 = 1_000;
 const REDELIVERY_MS_MAX: u64 = 300_000;
 /// Most attempts that one node makes at a refresh or a check that fails with transient errors.
 const ATTEMPTS_MAX: u32 = 6;
+/// The same for a view that follows a table of a busy database.
+const BUSY_FOLLOWER_ATTEMPTS_MAX: u32 = 2;
 
 /// The work that a schedule stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,6 +132,10 @@ impl<'a> Job<'a> {
     /// Returns whether a run makes another attempt after so many have failed, the last one with `error`.
     pub(super) fn tries_again(self, attempts: u32, error: &MeshError) -> bool {
         match self {
+            // Views that wait for their slots must leave room in their pool for those that have one.
+            Self::Refresh { view, .. } if view.find_follower().is_some() && error.code == ErrorCode::SourceBusy => {
+                attempts < BUSY_FOLLOWER_ATTEMPTS_MAX
+            }
             Self::Refresh { .. } | Self::Check { .. } => attempts < ATTEMPTS_MAX && is_transient(error),
             // The next run of a trigger repeats whatever has failed.
             Self::Trigger { .. } => false,

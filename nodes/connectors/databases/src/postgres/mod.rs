@@ -94,6 +94,7 @@ pub struct PostgresConnector {
     source: SourceName,
     connections: Arc<Connections>,
     snapshots: Arc<Snapshots>,
+    slot_turns: capture::SlotTurns,
     schemas: Vec<String>,
     /// Whether the schemas are configured.
     schemas_explicit: bool,
@@ -170,6 +171,7 @@ impl PostgresConnector {
             source: spec.name.clone(),
             connections,
             snapshots: Arc::default(),
+            slot_turns: capture::SlotTurns::default(),
             schemas,
             schemas_explicit,
             audience: if spec.has_user_roles() { Audience::Roles } else { Audience::Account },
@@ -291,7 +293,7 @@ impl Connector for PostgresConnector {
 
     async fn capture(&self, request: CaptureRequest, timeout: Duration) -> Result<(CaptureReply, BatchStream)> {
         let source = self.source.clone();
-        let answer = capture::answer_request(&self.connections, request, timeout).await;
+        let answer = capture::answer_request(&self.connections, &self.slot_turns, request, timeout).await;
         let (reply, rows) = answer.map_err(|error| error.of_source(source.clone()))?;
         Ok((reply, Box::pin(rows.map_err(move |error| error.of_source(source.clone())))))
     }

@@ -9,7 +9,7 @@ use arrow::{
     datatypes::SchemaRef,
 };
 use futures::TryStreamExt;
-use greylag_protocol::{MeshError, Result, statement::BatchStream};
+use greylag_protocol::{ErrorCode, MeshError, Result, statement::BatchStream};
 use hashbrown::HashSet;
 use roaring::RoaringTreemap;
 
@@ -82,13 +82,17 @@ impl ChangeWriter<'_> {
         while let Some(batch) = changes.try_next().await? {
             writer.write(&self.note_changes(&mut received, &batch)?).await?;
         }
+        let added: HashSet<u128> = HashSet::from_iter(received.added.iter().copied());
+        if added.len() < received.added.len() {
+            return Err(MeshError::new(ErrorCode::DuplicateKey, "the database has returned a changed row twice"));
+        }
         let keys = HashSet::from_iter(received.keys);
         let mut touched = Vec::new();
         for file in self.list_candidates(&received.leading_values).await? {
             touched.extend(self.find_replaced(file, &keys).await?);
         }
         touched.sort_by_key(|touched| touched.file.bytes);
-        if !self.has_news(&touched, HashSet::from_iter(received.added)).await? {
+        if !self.has_news(&touched, &added).await? {
             return Ok(None);
         }
         self.remove_rows(touched, writer).await.map(Some)
@@ -141,7 +145,7 @@ impl ChangeWriter<'_> {
     }
 
     /// Returns whether the added rows differ from the replaced ones. Each has its own key, so no two are equal.
-    async fn has_news(&self, touched: &[TouchedFile<'_>], added: HashSet<u128>) -> Result<bool> {
+    async fn has_news(&self, touched: &[TouchedFile<'_>], added: &HashSet<u128>) -> Result<bool> {
         if touched.iter().map(|touched| touched.replaced.len()).sum::<u64>() != added.len() as u64 {
             return Ok(true);
         }

@@ -42,6 +42,8 @@ pub(super) struct KeyColumn {
     /// Its type and the equality operator of its index, as SQL.
     pub type_name: String,
     pub equality: String,
+    /// The clause `COLLATE`, or nothing for a type without collations.
+    pub collation: String,
 }
 
 /// The fields of the row that [`write_facts_query`] returns.
@@ -128,6 +130,7 @@ pub(super) async fn read_facts(session: &mut Session, table: &FollowedTable) -> 
             position: table.columns.0.index_of(name).map_err(|_| lacks_key())?,
             type_name: text(key_row, 1).to_owned(),
             equality: text(key_row, 2).to_owned(),
+            collation: text(key_row, 4).to_owned(),
         });
     }
     let missing = list_missing_statements(&row);
@@ -253,7 +256,9 @@ fn write_facts_query(table: &FollowedTable, version: Option<u32>) -> String {
 fn write_key_query(table: &FollowedTable) -> String {
     format!(
         "SELECT a.attname, format_type(a.atttypid, a.atttypmod), \
-            format('OPERATOR(%s.%s)', o.oprnamespace::regnamespace, o.oprname), a.attgenerated <> '' \
+            format('OPERATOR(%s.%s)', o.oprnamespace::regnamespace, o.oprname), a.attgenerated <> '', \
+            (SELECT format('COLLATE %s.%I', collnamespace::regnamespace, collname) FROM pg_collation \
+                WHERE oid = a.attcollation) \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace JOIN pg_index i ON i.indrelid = c.oid \
          CROSS JOIN LATERAL unnest(i.indkey::int2[], i.indclass::oid[]) WITH ORDINALITY k(attnum, class, position) \
          JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = k.attnum \

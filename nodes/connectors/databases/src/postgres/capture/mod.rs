@@ -33,6 +33,7 @@ use greylag_protocol::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub(super) use self::slot::SlotTurns;
 use self::{
     facts::{TableFacts, quote_table, read_facts},
     moment::take_moment,
@@ -56,12 +57,17 @@ struct PendingRows {
 
 pub(super) async fn answer_request(
     connections: &Arc<Connections>,
+    slot_turns: &SlotTurns,
     request: CaptureRequest,
     timeout: Duration,
 ) -> Result<Answer> {
     let without_rows = |reply| (reply, stream::empty().boxed());
     let cancel = CancellationToken::new();
     let mut expiry = Expiry::new(timeout, cancel.clone());
+    let turn = match request {
+        CaptureRequest::Copy(_) => Some(slot_turns.await_turn().await?),
+        _ => None,
+    };
     let mut held = expiry.bound(Held::acquire(connections, CONNECTION_WAIT_MAX)).await?;
     let (table, pending) = match &request {
         CaptureRequest::Check(table) => {
@@ -83,6 +89,7 @@ pub(super) async fn answer_request(
         }
         _ => return Err(refuse_capture()),
     };
+    drop(turn);
     let PendingRows { announced, sql, columns } = pending;
     if !announced.has_news {
         return Ok(without_rows(CaptureReply::Rows(announced)));
@@ -150,7 +157,8 @@ fn list_columns(table: &FollowedTable) -> String {
 }
 
 /// Writes a query that deletes each key as the WAL has spelled it, and adds the rows that have these keys now. A row can
-/// have an equal key in another spelling, as with `citext`.
+/// have an equal key in another spelling, as with `citext`. The keys need the collation of their column: the server may
+/// make them distinct by their own, and would then return a row for each spelling.
 fn write_changes(table: &FollowedTable, facts: &TableFacts, keys: &[Key]) -> String {
     let mut arrays = Vec::new();
     let mut names = Vec::new();
@@ -160,7 +168,7 @@ fn write_changes(table: &FollowedTable, facts: &TableFacts, keys: &[Key]) -> Str
     for (at, column) in facts.key.iter().enumerate() {
         arrays.push(write_array(keys.iter().map(|key| key[at].as_str())));
         names.push(format!("k{at}"));
-        typed.push(format!("CAST(k{at} AS {}) AS k{at}", column.type_name));
+        typed.push(format!("CAST(k{at} AS {}) {} AS k{at}", column.type_name, column.collation));
         conditions.push(format!("t.{} {} k.k{at}", quote_identifier(&column.name), column.equality));
         deleted[column.position] = format!("k.k{at}");
     }

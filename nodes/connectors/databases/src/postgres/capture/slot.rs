@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use postgres_protocol::{IsNull, message::frontend};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::{Mutex, MutexGuard},
+    time::{Instant, sleep, timeout},
+};
 
 use super::{
     super::{
@@ -27,11 +30,24 @@ const IS_USABLE: &str = "restart_lsn IS NOT NULL AND to_jsonb(s)->>'wal_status' 
 const WRITERS: &str = "pg_locks WHERE locktype = 'transactionid' AND mode = 'ExclusiveLock' AND granted";
 /// Longest wait for the transactions that are open when a slot has been created.
 const WRITERS_WAIT_MAX: Duration = Duration::from_secs(30);
+/// Longest wait for the creation of another slot.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(20);
 /// With these settings, the text of a key means the same when it is read again.
 const EXACT_TEXTS: &str = "SAVEPOINT reading; SET LOCAL DateStyle = 'ISO, YMD'; SET LOCAL extra_float_digits = 3";
 /// The bytes of a `DataRow` before the value of its only field.
 const ROW_HEAD_BYTES: usize = 6;
+
+/// Lets a source create one slot at a time. Each creation holds a connection and WAL for as long as any transaction on the
+/// server stays open, so several would leave no connection for statements, nor for the sweep.
+#[derive(Default)]
+pub(in crate::postgres) struct SlotTurns(Mutex<()>);
+
+impl SlotTurns {
+    pub(super) async fn await_turn(&self) -> Result<MutexGuard<'_, ()>> {
+        timeout(TURN_WAIT_MAX, self.0.lock()).await.map_err(|_| report_open_transaction())
+    }
+}
 
 /// Replaces the slot by a new one, and returns its position. Each later snapshot sees all that lies before it.
 pub(super) async fn create_slot(held: &mut Held, slot: &str) -> Result<u64> {
