@@ -86,6 +86,7 @@ def test_increments_equal_their_queries_after_random_changes(mesh, events, marts
 
 
 def test_a_query_whose_old_rows_depend_on_new_ones_is_not_incremental(mesh, shop, marts):
+    totals = "SELECT region, max(id) AS id, sum(total) AS total FROM shop.orders GROUP BY region"
     for query in [
         "SELECT id, rank() OVER (ORDER BY total DESC) AS place FROM shop.orders",
         "SELECT id, lead(total) OVER (ORDER BY id) AS following FROM shop.orders",
@@ -93,12 +94,17 @@ def test_a_query_whose_old_rows_depend_on_new_ones_is_not_incremental(mesh, shop
         "SELECT id FROM shop.orders ORDER BY total LIMIT 2",
         "SELECT count(*) AS id FROM shop.orders",
         "SELECT id, count(*) FROM (SELECT max(id) AS id FROM shop.orders GROUP BY region) AS latest GROUP BY id",
+        "SELECT region, max(id) AS id FROM shop.orders GROUP BY region HAVING count(*) < 7",
+        "SELECT * FROM (SELECT region, max(id) AS id FROM shop.orders GROUP BY region) AS latest WHERE id < 9",
+        f"SELECT region, id FROM ({totals}) AS t JOIN (VALUES (50)) AS limits (most) ON total < most",
+        f"SELECT region, id FROM ({totals}) AS t CROSS JOIN (VALUES (50)) AS limits (most) WHERE total < most",
         "SELECT a.id FROM shop.orders a JOIN shop.orders b ON a.region = b.region",
         "SELECT id FROM shop.orders WHERE day > current_date - 7",
     ]:
         assert "old rows of the query can change" in mesh.error(
             f"CREATE MATERIALIZED VIEW v INCREMENTAL BY id AS {query}"
         )
+    create(mesh, "u", f"INCREMENTAL BY id AS SELECT * FROM ({totals}) AS t WHERE region <> 'east'")
     running = "SELECT id, sum(total) OVER (ORDER BY id) AS so_far FROM shop.orders"
     create(mesh, "v", f"INCREMENTAL BY id AS {running}")
     shop("INSERT INTO orders VALUES (4, '2020-01-03', 'south', 1)")

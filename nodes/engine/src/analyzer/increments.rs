@@ -40,6 +40,8 @@ struct Trace {
     is_irregular: bool,
     /// Whether an operator above has combined rows with the same value, so that none of them may move.
     is_combined: bool,
+    /// Whether a condition above tests an aggregate, so that a group which grows may leave the result.
+    tests_aggregate: bool,
     needs_key: bool,
     has_window: bool,
 }
@@ -74,6 +76,7 @@ impl Trace {
     /// Follows the columns of a plan from which the growing column is computed.
     fn follow(&mut self, plan: &LogicalPlan, columns: &[usize]) -> Result<(), Reason> {
         self.note_subqueries(plan)?;
+        self.tests_aggregate |= tests_aggregate(plan);
         match plan {
             LogicalPlan::TableScan(scan) => self.follow_scan(scan, columns),
             LogicalPlan::Projection(projection) => {
@@ -140,6 +143,9 @@ impl Trace {
             followed.push(argument.ok_or("the column is an aggregate other than `max`")?);
             if self.is_combined {
                 return Err("the maximum of a group is grouped or ranked again");
+            }
+            if self.tests_aggregate {
+                return Err("a group with new rows may no longer pass a condition on its aggregates");
             }
             self.needs_key = true;
         }
@@ -219,6 +225,48 @@ impl Trace {
             }
             Ok(TreeNodeRecursion::Continue)
         });
+    }
+}
+
+/// Whether a node is a filter or a join whose condition reads the value of an aggregate.
+fn tests_aggregate(plan: &LogicalPlan) -> bool {
+    let has_condition = matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Join(_));
+    has_condition && plan.expressions().iter().any(|condition| reads_aggregate(condition, plan))
+}
+
+/// Whether an expression of a node reads an aggregate that one of that node's inputs has computed.
+fn reads_aggregate(expr: &Expr, node: &LogicalPlan) -> bool {
+    let is_aggregate = |part: &Expr| match part {
+        Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => node.inputs().into_iter().any(|input| {
+            input.schema().maybe_index_of_column(column).is_some_and(|position| is_aggregated(input, position))
+        }),
+        _ => find_subquery(part)
+            .is_some_and(|subquery| subquery.outer_ref_columns.iter().any(|outer| reads_aggregate(outer, node))),
+    };
+    expr.exists(|part| Ok(is_aggregate(part))).unwrap_or(true)
+}
+
+fn is_aggregated(plan: &LogicalPlan, column: usize) -> bool {
+    match plan {
+        LogicalPlan::TableScan(scan) => scan.source.get_logical_plan().is_some_and(|plan| is_aggregated(&plan, column)),
+        LogicalPlan::Projection(projection) => {
+            projection.expr.get(column).is_some_and(|expr| reads_aggregate(expr, plan))
+        }
+        LogicalPlan::Aggregate(aggregate) => {
+            aggregate.group_expr.get(column).is_none_or(|key| reads_aggregate(key, plan))
+        }
+        LogicalPlan::Join(_) => {
+            let found = plan.schema().iter().nth(column);
+            found.is_some_and(|named| reads_aggregate(&Expr::from(named), plan))
+        }
+        LogicalPlan::Unnest(unnest) => {
+            unnest.dependency_indices.get(column).is_some_and(|position| is_aggregated(&unnest.input, *position))
+        }
+        // A column that the input lacks is a window function.
+        _ => plan
+            .inputs()
+            .into_iter()
+            .any(|input| column >= input.schema().fields().len() || is_aggregated(input, column)),
     }
 }
 
