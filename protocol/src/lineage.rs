@@ -40,6 +40,10 @@ pub struct QueryLineage {
     pub columns: Vec<Origins>,
     /// Whether it returns all rows of one table, with some of its columns as they are.
     pub is_copy: bool,
+    /// The positions of the columns that are constants without a cast.
+    pub literals: BTreeSet<usize>,
+    /// Whether a volatile function such as `random()` decides which rows it returns.
+    pub selects_by_chance: bool,
 }
 
 /// Where the rows of a table or view have come from.

@@ -28,7 +28,9 @@ FILES = {
     "models/progress.sql": """{{ config(materialized='table') }}
         select region, sum(amount) as amount, goal
         from {{ ref('sales') }} join {{ source('files', 'goals') }} using (region) group by 1, 3""",
-    "models/appended.sql": "{{ config(materialized='incremental') }} select * from {{ ref('sales') }}" + NEWER,
+    "models/appended.sql": """{{ config(materialized='incremental', post_hook='analyze {{ this }}',
+        grants={'select': ['analyst', var('reader', 'auditor')]}) }} select * from {{ ref('sales') }}"""
+    + NEWER,
     "models/replaced.sql": """{{ config(materialized='incremental', unique_key='id', on_schema_change='sync_all_columns') }}
         select id, amount, updated, {{ var('extra') }} from {{ ref('sales') }}"""
     + NEWER,
@@ -70,13 +72,14 @@ def test_a_project_is_built_twice(mesh, database, tmp_path):
         run_dbt(project, "build", "--vars", "extra: region")
         database.execute("""UPDATE lakes.sales SET amount = 11, updated = '2020-01-03' WHERE id = 1;
             INSERT INTO lakes.sales VALUES (3, 'north', 30, '2020-01-03')""")
-        run_dbt(project, "build", "--vars", "extra: 7 as seven")
+        run_dbt(project, "build", "--vars", "{extra: 7 as seven, reader: clerk}")
         for sql, expected in [
             ("SELECT * FROM analytics.managed", [(1, "O'Hara"), (2, None), (3, "O'Hara")]),
             ("SELECT * FROM analytics.progress", [("north", 41, 100), ("south", 20, 200)]),
             ("SELECT id, amount FROM analytics.appended", [(1, 10), (1, 11), (2, 20), (3, 30)]),
             ("SELECT id, amount, seven FROM analytics.replaced", [(1, 11, 7), (2, 20, None), (3, 30, 7)]),
             ("SELECT id, amount FROM analytics.merged", [(1, 11), (2, 20), (3, 30)]),
+            ("SELECT readers FROM system.written_tables WHERE readers IS NOT NULL", [("ROLE analyst, ROLE clerk",)]),
             ("SELECT * FROM analytics.total", [(61,)]),
             (
                 "SELECT id, amount, dbt_valid_to IS NULL FROM analytics.history",

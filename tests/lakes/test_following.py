@@ -167,29 +167,35 @@ def test_odd_keys_and_values_arrive_by_changes_alone(mesh, server, declare):
         CREATE TABLE high (note varchar(9), id bigint NOT NULL); ALTER TABLE parts ATTACH PARTITION high DEFAULT;
         CREATE TABLE indexed (id int NOT NULL, name text); CREATE UNIQUE INDEX by_id ON indexed (id);
         ALTER TABLE indexed REPLICA IDENTITY USING INDEX by_id;
+        CREATE COLLATION loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+        CREATE TABLE words (word text COLLATE loose PRIMARY KEY, n int);
         ALTER ROLE reader SET DateStyle = 'SQL, DMY'; ALTER ROLE reader SET TimeZone = 'Asia/Kolkata'"""
     odd = '"O\'dd"'
     queries = {
         "odd": f"SELECT * FROM shop.{odd}",
         "parts": "SELECT note AS remark, id FROM shop.parts",
         "indexed": "SELECT * FROM shop.indexed",
+        "words": "SELECT * FROM shop.words",
     }
     row = "'2020-02-01', '2020-03-04 05:06:07.8+02', 'ab', 'sad'"
     keys = ["'Goose'", "''", "'NULL'", "E'a\"b\\\\c,{d}''é'", large(70)]
-    with declare(tables, f"{odd}, parts, indexed"):
+    with declare(tables, f"{odd}, parts, indexed, words"):
         for name, query in queries.items():
             follow(mesh, name, query, "TIME ZONE 'UTC'")
         for step in [
             "".join(f"INSERT INTO {odd} VALUES ({key}, {row}, {large(999)}, '{{\"a\": 1}}', 1.5);" for key in keys)
-            + "INSERT INTO parts VALUES (1, 'one'), (11, 'eleven'); INSERT INTO indexed VALUES (1, 'a'), (2, 'b')",
+            + "INSERT INTO parts VALUES (1, 'one'), (11, 'eleven'); INSERT INTO indexed VALUES (1, 'a'), (2, 'b');"
+            + "INSERT INTO words VALUES ('Ab', 0), ('cD', 0)",
             f"UPDATE {odd} SET amount = 2, tags = '{{x,NULL}}', u = gen_random_uuid(); UPDATE parts SET id = 13 - id",
-            f'UPDATE {odd} SET "K\\ey" = upper("K\\ey"); UPDATE indexed SET id = id + 2',
+            f'UPDATE {odd} SET "K\\ey" = upper("K\\ey"); UPDATE indexed SET id = id + 2;'
+            + "UPDATE words SET word = 'AB' WHERE word = 'ab'",
             f"UPDATE {odd} SET mood = 'glad', day = day + 1; DELETE FROM parts WHERE id = 2; DELETE FROM indexed",
         ]:
             server.run(step)
             for name, query in queries.items():
                 await_rows(mesh, name, lambda query=query: mesh.rows(query))
         assert mesh.rows("SELECT count(*), min(length(body)) FROM marts.odd") == [(5, 32 * 999)]
+        assert mesh.rows("SELECT count(*) FROM marts.odd WHERE code = 'ab  '") == [(5,)]
         assert {describe(mesh, name, "copy_reason") for name in queries} == {"the view had no rows"}
     server.run("ALTER ROLE reader RESET ALL")
 
@@ -267,6 +273,21 @@ def test_a_slot_that_holds_too_much_is_dropped_while_its_view_fails(mesh, server
         assert mesh.column("SELECT id FROM views.copy ORDER BY 1") == [1, 2]
         server.run("UPDATE orders SET day = NULL")
         await_rows(mesh, "copy", lambda: server.run("SELECT * FROM orders"))
+
+
+def test_views_that_wait_for_their_slots_take_one_connection(mesh, server, declare):
+    waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'transactionid'"
+    errors = "SELECT count(*) FROM system.materialized_views WHERE error LIKE '%open transactions%'"
+    with declare(ORDERS, "orders"), server.connect() as writer:
+        writer.execute("BEGIN; DELETE FROM orders WHERE id = 1")
+        for name in "abc":
+            mesh.rows(f"CREATE MATERIALIZED VIEW {name} FOLLOW AS SELECT * FROM shop.orders")
+        wait_for("their failures", lambda: mesh.column(errors)[0] >= 2)
+        assert server.run(waiting)[0][0] <= 1
+        writer.execute("COMMIT")
+        for name in "abc":
+            wait_for("the copy", lambda name=name: describe(mesh, name, "copied"))
+            await_rows(mesh, name, lambda: [(2, "south", 20)])
 
 
 def write_transfer(dice):

@@ -74,7 +74,7 @@ def write_statement(dice):
     key = dice.randint(0, 5)
 
     def write_row():
-        text = dice.choice(["NULL", "'x'", "'it''s'", "'é\\'", "DEFAULT", "'x'", "'far too long'"])
+        text = dice.choice(["NULL", "'x'", "'it''s'", "'é\\'", "DEFAULT", "'blanks    '", "'far too long'"])
         amount = dice.choice(["NULL", "1.005", "-2", "'3.5'", "DEFAULT"])
         return f"({dice.randint(0, 5)}, {text}, {amount}, {dice.choice(['NULL', repr('2020-02-29')])})"
 
@@ -171,6 +171,32 @@ def test_values_keep_their_types_and_columns_can_change(mesh, marts):
     assert DeltaTable(marts / locate(mesh, "t")).to_pyarrow_table().column_names[-3:] == ["share", "ok", "n"]
 
 
+def test_the_types_of_a_query_keep_their_rules(mesh, marts):
+    with connect(mesh) as session:
+        query = "SELECT 'a'::char(3) AS code, '10.0.0.1'::inet AS address, '[1,2]'::int4range AS span"
+        session.execute(f"CREATE TABLE t AS {query}; INSERT INTO t VALUES ('a ', '10.0.0.1/32', '(0,2]')")
+        assert session.execute("SELECT DISTINCT * FROM t WHERE code = 'a  '").fetchall() == [("a", "10.0.0.1", "[1,3)")]
+        assert answer(session, "UPDATE t SET address = 'nope'").startswith("22")
+
+
+def test_nothing_is_rounded_or_left_to_chance_unasked(mesh, marts):
+    merge = "MERGE INTO t USING (SELECT n{} FROM generate_series(1, 3) n) s ON id = n WHEN MATCHED{} THEN DELETE "
+    merge += "WHEN NOT MATCHED THEN INSERT (id, free) VALUES (n, floor(random()))"
+    with connect(mesh) as session:
+        session.execute("CREATE TABLE t PARTITION BY (id) AS SELECT 1 AS id, 0.0 AS free, 0::numeric(3, 1) AS fixed")
+        session.execute("UPDATE t SET free = 123.25, fixed = 0.25")
+        assert session.execute("SELECT free::text, fixed::text FROM t").fetchall() == [("123.25", "0.3")]
+        session.execute("CREATE TABLE u AS SELECT * FROM (VALUES (0.5), (-1.25)) v (n); UPDATE u SET n = n / 8")
+        assert session.execute("SELECT n::text FROM u ORDER BY u.n").fetchall() == [("-0.15625",), ("0.0625",)]
+        for sql in [
+            merge.format("", " AND random() < 0.5"),
+            merge.format(", random()", ""),
+            "ALTER TABLE t RENAME id TO other",
+        ]:
+            assert answer(session, sql) == "0A000", sql
+        assert answer(session, merge.format("", " AND now() > '2020-01-01'")) == "MERGE 3"
+
+
 def test_a_transaction_appears_whole_and_one_of_two_conflicting_ones_fails(mesh, marts):
     both = "SELECT (SELECT sum(n) FROM marts.a), (SELECT sum(n) FROM marts.b)"
     with connect(mesh) as one, connect(mesh) as other, connect(mesh, "node-3") as reader:
@@ -238,6 +264,8 @@ def test_a_writer_stores_what_it_may_see_and_keeps_it_until_it_shares(mesh, shop
         assert mesh.rows("INSERT INTO marts.t SELECT id + 10, total FROM marts.t", masked) == [("INSERT 0 2",)]
         for sql, token in [
             ("UPDATE marts.t SET id = 0", masked),
+            ("DROP TABLE marts.t CASCADE", masked),
+            ("CREATE OR REPLACE TABLE marts.t AS SELECT 1", masked),
             ("ALTER TABLE marts.t RENAME COLUMN total TO open", masked),
             ("GRANT SELECT ON marts.t TO PUBLIC", masked),
             ("SELECT * FROM marts.t FOR VERSION AS OF 1", masked),

@@ -7,6 +7,10 @@ use arrow::datatypes::Field;
 use greylag_protocol::schema::LOGICAL_TYPE_MARK;
 use serde::{Deserialize, Serialize};
 
+/// The name under which a stored column is marked as PostgreSQL's `character(n)`. Its table then reports that name as the
+/// column's native type.
+pub const PADDED: &str = "bpchar";
+
 /// The type of a text column, or of the elements of a list of texts.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LogicalType {

@@ -14,13 +14,14 @@ const DECLARATIONS: &str = include_str!("postgres_catalog.txt");
 pub const TIME_ZONES: &str = "pg_catalog.pg_timezone_names";
 
 /// Tables that are not always empty.
-const FILLED: [&str; 37] = [
+const FILLED: [&str; 38] = [
     "information_schema.character_sets",
     "information_schema.columns",
     "information_schema.foreign_key_columns",
     "information_schema.key_column_usage",
     "information_schema.constraint_column_usage",
     "information_schema.referential_constraints",
+    "information_schema.role_table_grants",
     "information_schema.schemata",
     "information_schema.table_constraints",
     "information_schema.table_privileges",

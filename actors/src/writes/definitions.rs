@@ -1,12 +1,16 @@
 //! Creates, alters, shares and drops the relations and schemas of a workspace. Each function returns its statement's tag.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use arrow::datatypes::{Field, Schema};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use greylag_cluster::environment::Cores;
 use greylag_governance::policy::WriteTarget;
 use greylag_protocol::{
     MeshError, Result,
+    decimal::UNCONSTRAINED,
     messages::{
         table_step::{EditKind, TableFacts, TableStep},
         write::{LENGTH_MARK, STAGED_AGE_MAX, check_storable},
@@ -59,7 +63,7 @@ impl Write<'_> {
         Ok("CREATE SCHEMA".to_owned())
     }
 
-    pub(super) fn drop_schema(&mut self, parts: &[String], if_exists: bool, cascades: bool) -> Result<String> {
+    pub(super) async fn drop_schema(&mut self, parts: &[String], if_exists: bool, cascades: bool) -> Result<String> {
         let (source, name) = self.place_schema(parts)?;
         if name == MAIN_SCHEMA {
             return Err(MeshError::invalid_resource(format!(
@@ -75,7 +79,7 @@ impl Write<'_> {
                     "the schema `{source}.{name}` is not empty; use CASCADE"
                 )));
             }
-            self.drop_with_users(content, true)?;
+            self.drop_with_users(content, true).await?;
             self.update(|changes| {
                 drop(changes.schemas.insert(WrittenSchema::new(&source, &name, false).write_key(), None))
             });
@@ -97,7 +101,7 @@ impl Write<'_> {
             (Existing::Keep, _) => return Ok(plain_tag),
             (Existing::Replace, Some(former)) => {
                 check_kind(former, creation.kind)?;
-                self.check(WriteAction::Drop, WriteTarget::Table(&name))?;
+                self.check_dropping(former).await?;
             }
             _ => return Err(report_taken(&name)),
         }
@@ -105,7 +109,11 @@ impl Write<'_> {
         let sql = creation.query.clone().unwrap_or_else(|| write_declared(&creation.columns));
         let prepared = self.prepare(&sql).await?;
         let rules = collect_rules(&creation.columns);
-        let columns = declare_columns(&*self.mark_columns(&prepared).await?, &rules)?;
+        let mut selected = self.mark_columns(&prepared).await?;
+        if creation.kind == RelationKind::Table && creation.query.is_some() {
+            selected = widen_literals(&selected, &self.trace_prepared(&prepared).await?.literals);
+        }
+        let columns = declare_columns(&selected, &rules)?;
         let mut relation = Relation::new(name.clone(), Owner::from(&self.session.principal), columns.clone());
         if creation.kind != RelationKind::Table {
             relation.query = Some(self.qualify_query(&relation, &sql, &prepared).await?);
@@ -147,7 +155,7 @@ impl Write<'_> {
             dropped.extend(self.find_existing(name, if_exists).await?);
         }
         dropped.iter().try_for_each(|relation| check_kind(relation, kind))?;
-        self.drop_with_users(dropped, cascades)?;
+        self.drop_with_users(dropped, cascades).await?;
         Ok(format!("DROP {}", kind.as_str()))
     }
 
@@ -193,6 +201,7 @@ impl Write<'_> {
             let names = described.columns.0.fields().iter().map(|field| field.name());
             let mut outputs: Vec<(String, String)> = names.map(|name| (name.clone(), quote_identifier(name))).collect();
             for alteration in alterations {
+                check_partitions_stay(&storage.partition_by, alteration)?;
                 alter_outputs(&mut outputs, &mut storage.rules, alteration)?;
                 alter_lineage(&mut table.lineage, alteration);
             }
@@ -239,14 +248,23 @@ impl Write<'_> {
         Ok(if is_revoked { "REVOKE" } else { "GRANT" }.to_owned())
     }
 
+    /// Only its owner can drop a table without seeing all that it has.
+    async fn check_dropping(&mut self, relation: &Relation) -> Result<()> {
+        self.check(WriteAction::Drop, WriteTarget::Table(&relation.name))?;
+        if relation.storage.is_some() && !relation.owner.admits(&self.session.principal) {
+            self.check_unrestricted(relation).await?;
+        }
+        Ok(())
+    }
+
     /// Drops relations, and if `cascades` the views that name them. Views that the writer may not know of stay.
-    fn drop_with_users(&mut self, mut open: Vec<Relation>, cascades: bool) -> Result<()> {
+    async fn drop_with_users(&mut self, mut open: Vec<Relation>, cascades: bool) -> Result<()> {
         let principal = self.session.principal.clone();
         while let Some(relation) = open.pop() {
             if !relation.admits(&principal) {
                 return Err(MeshError::denied("the schema has tables that their owners have not shared"));
             }
-            self.check(WriteAction::Drop, WriteTarget::Table(&relation.name))?;
+            self.check_dropping(&relation).await?;
             self.remove_relation(&relation);
             let is_user = |view: &Relation| {
                 view.query.as_ref().is_some_and(|query| query.tables.contains(&relation.name))
@@ -343,6 +361,15 @@ fn collect_rules(columns: &[ColumnDeclaration]) -> Rules {
     with_rules.map(|column| (column.name.clone(), column.rules.clone())).collect()
 }
 
+/// A constant such as `0.0` gives a plain `numeric`, as in PostgreSQL. Its own digits would round all later values.
+fn widen_literals(selected: &Schema, literals: &BTreeSet<usize>) -> SchemaRef {
+    let fields = selected.fields().iter().enumerate().map(|(position, field)| match field.data_type() {
+        DataType::Decimal128(..) if literals.contains(&position) => Field::clone(field).with_data_type(UNCONSTRAINED),
+        _ => Field::clone(field),
+    });
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+}
+
 /// Returns the columns of a query with the rules that the table declares for them.
 fn declare_columns(selected: &Schema, rules: &Rules) -> Result<WireSchema> {
     if selected.fields().len() > COLUMNS_MAX {
@@ -363,6 +390,18 @@ fn declare_columns(selected: &Schema, rules: &Rules) -> Result<WireSchema> {
         fields.push(field);
     }
     Ok(WireSchema(Arc::new(Schema::new(fields))))
+}
+
+fn check_partitions_stay(partition_by: &[String], alteration: &Alteration) -> Result<()> {
+    let (Alteration::DropColumn { name, .. } | Alteration::RenameColumn { from: name, .. }) = alteration else {
+        return Ok(());
+    };
+    if partition_by.iter().any(|column| column.to_lowercase() == name.to_lowercase()) {
+        return Err(MeshError::unsupported(format!(
+            "`{name}` is a partition column, which cannot be dropped or renamed; use CREATE OR REPLACE TABLE .. AS"
+        )));
+    }
+    Ok(())
 }
 
 /// Changes the names and the values of the columns with which `ALTER TABLE` writes a table again.

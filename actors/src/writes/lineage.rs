@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use greylag_protocol::{
     Result,
-    lineage::Lineage,
+    lineage::{Lineage, QueryLineage},
     sql::writes::Alteration,
     state::{Changes, Relation},
 };
@@ -13,11 +13,17 @@ use uuid::Uuid;
 use super::write::Write;
 use crate::{
     NodeCtx,
+    coordinator::query::planning::Prepared,
     lineage::{LineageRun, Output, RunState},
     ports::planner::{Grant, References},
 };
 
 impl Write<'_> {
+    pub(super) async fn trace_prepared(&self, prepared: &Prepared) -> Result<QueryLineage> {
+        let Prepared { references, grant, .. } = prepared;
+        self.statements.trace_lineage(&self.session, references, grant, self.parameters.clone()).await
+    }
+
     /// Traces a query whose columns are those of a relation from the position `first` on. A temporary table is replaced
     /// by its own origins, and the relation itself is left out.
     pub(super) async fn trace_query(

@@ -179,7 +179,9 @@ impl Write<'_> {
     async fn carry_out(&mut self, statement: &WriteStatement) -> Result<String> {
         match statement {
             WriteStatement::CreateSchema { name, if_missing } => self.create_schema(name, *if_missing),
-            WriteStatement::DropSchema { name, if_exists, cascades } => self.drop_schema(name, *if_exists, *cascades),
+            WriteStatement::DropSchema { name, if_exists, cascades } => {
+                self.drop_schema(name, *if_exists, *cascades).await
+            }
             WriteStatement::Create(creation) => self.create_relation(creation).await,
             WriteStatement::Drop { kind, names, if_exists, cascades } => {
                 self.drop_relations(*kind, names, *if_exists, *cascades).await
@@ -194,6 +196,7 @@ impl Write<'_> {
                 self.share_relations(names, readers, *is_revoked).await
             }
             WriteStatement::Truncate(names) => self.truncate_tables(names).await,
+            WriteStatement::Analyze(names) => self.analyze_tables(names).await,
             WriteStatement::Refresh(name) => self.refresh_view(name).await,
             WriteStatement::Change(change) => self.change_rows(change).await,
             WriteStatement::Export { query, source, path, format } => {

@@ -4,9 +4,10 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::Schema;
+use arrow::datatypes::{Field, Schema};
 use futures::{StreamExt, stream};
 use greylag_governance::policy::WriteTarget;
+use greylag_ports::logical_type::{LogicalType, PADDED, Rules};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     lineage::Lineage,
@@ -42,6 +43,13 @@ struct Rows {
 impl Write<'_> {
     pub(super) async fn change_rows(&mut self, change: &RowChange) -> Result<String> {
         let PlannedChange { table, query } = self.plan_change(change).await?;
+        if change.repeats_conditions() && self.trace_prepared(&self.prepare(&query.sql).await?).await?.selects_by_chance
+        {
+            return Err(MeshError::unsupported(
+                "a MERGE with several clauses cannot have a volatile function such as random() in its source or its \
+                 conditions; store those values in a temporary table first",
+            ));
+        }
         Ok(change.write_tag(self.stage_traced(&table, &query.sql, query.kind, None).await?))
     }
 
@@ -53,11 +61,12 @@ impl Write<'_> {
         let described = self.fix_base(&table).await?;
         let rules = &get_storage(&table)?.rules;
         let columns = described.columns.0.fields().iter().zip(&described.native).map(|(field, native)| {
-            TargetColumn::new(
-                field,
-                Some(&native.type_name),
-                rules.get(field.name()).and_then(|rules| rules.default.clone()),
-            )
+            let default = rules.get(field.name()).and_then(|rules| rules.default.clone());
+            let mut column = TargetColumn::new(field, Some(&native.type_name), default);
+            if let Some(name) = find_checked_type(field, &native.type_name) {
+                column.set_type(&name);
+            }
+            column
         });
         let columns: Vec<TargetColumn> = columns.collect();
         let given = match change.find_inserted_query() {
@@ -81,6 +90,14 @@ impl Write<'_> {
             self.stage_rows(&table, EditKind::Replace, rows).await?;
         }
         Ok("TRUNCATE TABLE".to_owned())
+    }
+
+    /// Each commit has written the statistics of its files, so only the names are checked.
+    pub(super) async fn analyze_tables(&self, names: &[Vec<String>]) -> Result<String> {
+        for parts in names {
+            self.find_existing(parts, false).await?;
+        }
+        Ok("ANALYZE".to_owned())
     }
 
     /// The rows are those that the caller may see, and they go to the view's readers. So only its owner can refresh it.
@@ -231,6 +248,14 @@ impl Write<'_> {
 
 pub(super) fn quote_table(name: &TableName) -> String {
     [&name.source, &name.schema, &name.table].map(|part| quote_identifier(part)).join(".")
+}
+
+/// Returns the type of a text column that has come from a query, if a cast to it checks and normalises the values.
+fn find_checked_type(field: &Field, native_type: &str) -> Option<String> {
+    match LogicalType::read_mark(field) {
+        Some(marked) => Rules::find_builtin(&marked.name).map(|_| marked.name.clone()),
+        None => (native_type == PADDED).then(|| PADDED.to_owned()),
+    }
 }
 
 fn get_storage(relation: &Relation) -> Result<&Storage> {

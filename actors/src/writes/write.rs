@@ -176,6 +176,7 @@ pub(super) fn name_call(statement: &WriteStatement) -> &'static str {
         WriteStatement::Rename { .. } => "rename relation",
         WriteStatement::Alter { .. } => "alter table",
         WriteStatement::Truncate(_) => "truncate table",
+        WriteStatement::Analyze(_) => "analyze table",
         WriteStatement::Refresh(_) => "refresh relation",
         WriteStatement::Change(_) => "change rows",
         WriteStatement::Share { is_revoked: false, .. } => "share relation",

@@ -140,7 +140,8 @@ pub struct Merge {
     pub watermark: Option<i64>,
     /// Whether an increment has all rows whose growing column is NULL. Otherwise such a row is an error.
     pub has_nulls: bool,
-    /// Whether the view follows a table. Its files are then kept small, and replaced ones expire early.
+    /// Whether the view follows a table. Its files are then kept small and can have deletion vectors, and replaced ones
+    /// expire early.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,
     /// Whether the rows are changes, as [`super::capture::add_deletion_column`] describes them.

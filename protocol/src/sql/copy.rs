@@ -37,7 +37,10 @@ pub(super) fn read_copy_source<'a>(words: &mut Words<'a>) -> Result<&'a str> {
             Token::Symbol('(') => depth += 1,
             Token::Symbol(')') => depth -= 1,
             _ if depth == 0 && token.is("from") => {
-                return Err(MeshError::new(ErrorCode::ReadOnly, "`COPY ... FROM` is not a query"));
+                return Err(MeshError::new(
+                    ErrorCode::ReadOnly,
+                    "`COPY ... FROM` is not supported; load rows with INSERT, also from a source of files",
+                ));
             }
             _ if depth == 0 && token.is("to") => match place {
                 Some((first, last)) => return Ok(&sql[first..last]),

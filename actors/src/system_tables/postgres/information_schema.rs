@@ -3,6 +3,7 @@
 use greylag_protocol::{
     postgres::{ColumnType, DATABASE, precision_and_scale},
     principal::Principal,
+    state::Reader,
 };
 
 use super::{
@@ -27,6 +28,7 @@ pub(super) fn list_rows(table: &str, objects: &Objects, reader: &Principal) -> V
             keys.flat_map(|(table, key)| describe_key_columns(table, key)).collect()
         }
         "table_privileges" => tables.filter(|table| table.known.visibility.readable).map(describe_privilege).collect(),
+        "role_table_grants" => tables.flat_map(|table| describe_grants(table, reader)).collect(),
         "character_sets" => vec![describe_character_set()],
         _ => Vec::new(),
     }
@@ -101,6 +103,20 @@ fn describe_privilege(table: &Object) -> Row {
     let mut row = name_table(table);
     row.extend(row! { grantor: DATABASE, grantee: "PUBLIC", privilege_type: "SELECT", is_grantable: "NO" });
     row
+}
+
+/// Lists the readers of a written table for those who can change them.
+fn describe_grants(table: &Object, grantor: &Principal) -> Vec<Row> {
+    let shared = table.known.written.iter().filter(|written| written.owner.admits(grantor));
+    let describe = |reader: &Reader| {
+        let grantee = if let Reader::Role(name) = reader { name.clone() } else { reader.to_string() };
+        let mut row = name_table(table);
+        row.extend(
+            row! { grantor: grantor.id.as_str(), grantee: grantee, privilege_type: "SELECT", is_grantable: "NO" },
+        );
+        row
+    };
+    shared.flat_map(|written| &written.readers).map(describe).collect()
 }
 
 fn describe_character_set() -> Row {

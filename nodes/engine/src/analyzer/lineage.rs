@@ -10,7 +10,10 @@ use datafusion::{
 };
 use greylag_protocol::lineage::{ColumnOrigin, Derivation, Origins, QueryLineage};
 
-use super::keys::{find_position, has_grouping_sets};
+use super::{
+    chance::selects_by_chance,
+    keys::{find_position, has_grouping_sets},
+};
 use crate::{
     catalog::{SourceTable, name_table},
     sql::semantics::names::as_written,
@@ -21,6 +24,8 @@ pub(crate) fn trace_lineage(plan: &LogicalPlan) -> Result<QueryLineage> {
     lineage.names = plan.schema().fields().iter().map(|field| as_written(field).name().clone()).collect();
     lineage.columns = trace_columns(plan)?;
     lineage.is_copy = is_copy(plan);
+    lineage.literals = (0..lineage.names.len()).filter(|column| is_literal(plan, *column)).collect();
+    lineage.selects_by_chance = selects_by_chance(plan)?;
     note_tables(plan, &mut lineage)?;
     Ok(lineage)
 }
@@ -34,6 +39,33 @@ fn is_copy(plan: &LogicalPlan) -> bool {
             projection.expr.iter().all(is_column) && is_copy(&projection.input)
         }
         _ => false,
+    }
+}
+
+fn is_literal(plan: &LogicalPlan, column: usize) -> bool {
+    match plan {
+        LogicalPlan::Projection(projection) => {
+            projection.expr.get(column).is_some_and(|value| match find_position(value, projection.input.schema()) {
+                Some(position) => is_literal(&projection.input, position),
+                None => is_bare_constant(value),
+            })
+        }
+        // The binder casts the other rows to the type of the widest.
+        LogicalPlan::Values(values) => values.values.iter().any(|row| row.get(column).is_some_and(is_bare_constant)),
+        LogicalPlan::Filter(_)
+        | LogicalPlan::Limit(_)
+        | LogicalPlan::Sort(_)
+        | LogicalPlan::SubqueryAlias(_)
+        | LogicalPlan::Union(_) => plan.inputs().into_iter().all(|input| is_literal(input, column)),
+        _ => false,
+    }
+}
+
+fn is_bare_constant(value: &Expr) -> bool {
+    match value {
+        Expr::Alias(alias) => is_bare_constant(&alias.expr),
+        Expr::Negative(positive) => is_bare_constant(positive),
+        other => matches!(other, Expr::Literal(constant, _) if !constant.is_null()),
     }
 }
 

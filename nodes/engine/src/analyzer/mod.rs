@@ -15,6 +15,7 @@
 //! | `keys`, `increments`, `lineage` | find a plan's keys, whether it can be stored in increments, and where its columns come from |
 //! | `recipes` | says how workers make its functions again |
 
+mod chance;
 pub(crate) mod context;
 pub(crate) mod declared_types;
 pub(crate) mod decorrelate;

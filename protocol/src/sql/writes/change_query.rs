@@ -70,6 +70,12 @@ impl TargetColumn {
         Self { name: field.name().clone(), data_type: field.data_type().clone(), type_name, default }
     }
 
+    /// Has values cast to this type, which clients see as `text`.
+    pub fn set_type(&mut self, name: &str) {
+        let brackets = if self.data_type.is_nested() { "[]" } else { "" };
+        self.type_name = Some(format!("{name}{brackets}"));
+    }
+
     /// Converts a value to the column's type. `None` and the word `DEFAULT` stand for the column's default.
     pub fn convert(&self, value: Option<&str>) -> String {
         let value = value.filter(|value| !value.eq_ignore_ascii_case("default")).or(self.default.as_deref());

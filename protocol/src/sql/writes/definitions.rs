@@ -267,7 +267,8 @@ fn check_default(expression: String) -> Result<String> {
     Ok(expression)
 }
 
-/// Returns the limit of `varchar(n)`. Fails for `char(n)`, whose padding Delta's readers would not ignore.
+/// Returns the limit of `varchar(n)`. Fails for `char(n)`, whose padding Delta's readers would not ignore, and for other
+/// types that promise what no table keeps.
 fn read_length(type_name: &str) -> Result<Option<u32>> {
     let words: Vec<String> = Tokens::of(type_name).filter_map(|(token, ..)| token.name().map(str::to_owned)).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -275,6 +276,12 @@ fn read_length(type_name: &str) -> Result<Option<u32>> {
         ["varchar", length] | ["character" | "char", "varying", length] => length,
         ["character" | "char", "varying"] => return Ok(None),
         ["character" | "char" | "bpchar", ..] => return Err(report_unsupported("a column of the padded type `char`")),
+        ["timestamp" | "timestamptz", "0" | "1" | "2" | "3" | "4" | "5", ..] => {
+            return Err(MeshError::unsupported("a table stores timestamps in microseconds; leave out the precision"));
+        }
+        ["serial" | "smallserial" | "bigserial" | "serial2" | "serial4" | "serial8"] => {
+            return Err(MeshError::unsupported("a table has no sequences; use `bigint`, and give each row its number"));
+        }
         _ => return Ok(None),
     };
     match length.parse() {

@@ -29,6 +29,7 @@ pub fn is_write(sql: &str) -> bool {
     let Some((Token::Word(first), ..)) = words.next() else { return false };
     match first.as_str() {
         "insert" | "update" | "delete" | "merge" | "truncate" | "grant" | "revoke" => true,
+        "analyze" => words.read_parts().is_ok(),
         "copy" => read_copy_source(&mut words).is_ok() && matches!(words.peek(), Some(Token::Text(_))),
         "create" | "drop" | "alter" | "refresh" => names_written_object(&first, words),
         _ => false,
@@ -73,6 +74,7 @@ impl WriteStatement {
             "drop" => definitions::read_drop(&mut words)?,
             "alter" => definitions::read_alter(&mut words)?,
             "truncate" => definitions::read_truncate(&mut words)?,
+            "analyze" => Self::Analyze(pieces::read_list(&mut words, Words::read_parts)?),
             "refresh" => definitions::read_refresh(&mut words)?,
             "grant" | "revoke" => definitions::read_sharing(&mut words, first == "revoke")?,
             "copy" => definitions::read_export(&mut words)?,

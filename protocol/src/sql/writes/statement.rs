@@ -39,6 +39,7 @@ pub enum WriteStatement {
         alterations: Vec<Alteration>,
     },
     Truncate(Vec<Name>),
+    Analyze(Vec<Name>),
     /// `REFRESH MATERIALIZED VIEW`.
     Refresh(Name),
     /// `INSERT`, `UPDATE`, `DELETE` or `MERGE`.
@@ -211,6 +212,11 @@ impl RowChange {
             Form::Delete { .. } => vec![WriteAction::Delete],
             Form::Merge { clauses, .. } => clauses.iter().filter_map(find_action).collect(),
         }
+    }
+
+    /// Returns whether it is a `MERGE` that evaluates its source and its conditions more than once.
+    pub fn repeats_conditions(&self) -> bool {
+        self.list_actions().len() > 1
     }
 
     /// Returns the query of `INSERT .. SELECT`, whose number of columns [`Self::write_query`] needs.

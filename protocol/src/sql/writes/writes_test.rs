@@ -47,6 +47,8 @@ fn a_clause_that_is_not_kept_is_refused() {
         "CREATE TABLE t (a int PRIMARY KEY)",
         "CREATE TABLE t (a int, CHECK (a > 0))",
         "CREATE TABLE t (a char(3))",
+        "CREATE TABLE t (a timestamp(0) with time zone)",
+        "CREATE TABLE t (a serial)",
         "ALTER TABLE t ADD a int DEFAULT (SELECT max(salary) FROM hr.pay)",
         "CREATE TEMP TABLE t (a int) ON COMMIT DROP",
         "INSERT INTO t VALUES (1) ON CONFLICT DO NOTHING",

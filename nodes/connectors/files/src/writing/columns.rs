@@ -10,12 +10,12 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use arrow::{
-    array::{ArrayRef, AsArray, RecordBatch},
+    array::{ArrayRef, AsArray, RecordBatch, StringBuilder},
     compute::{cast, max, min},
     datatypes::{DataType, Decimal128Type, Decimal256Type, Field, Int64Type, Schema, SchemaRef},
 };
 use greylag_connectors_base::conversion::convert;
-use greylag_ports::logical_type::{LogicalType, Rules};
+use greylag_ports::logical_type::{LogicalType, PADDED, Rules};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     decimal::UNCONSTRAINED,
@@ -63,19 +63,27 @@ pub(super) fn convert_batch(given: &[ArrayRef], columns: &SchemaRef) -> Result<R
         if !column.is_nullable() && stored.null_count() > 0 {
             return Err(MeshError::new(ErrorCode::NullValue, format!("column `{}` cannot be NULL", column.name())));
         }
-        check_lengths(&stored, column)?;
-        converted.push(stored);
+        converted.push(fit_lengths(stored, column)?);
     }
     RecordBatch::try_new(columns.clone(), converted).map_err(report_encoding_failure)
 }
 
-fn check_lengths(values: &ArrayRef, column: &Field) -> Result<()> {
-    let Some((texts, most)) = values.as_string_opt::<i32>().zip(find_length_limit(column)) else { return Ok(()) };
-    if texts.iter().flatten().any(|text| text.len() > most && text.chars().count() > most) {
-        let message = format!("a value of column `{}` has more than {most} characters", column.name());
-        return Err(MeshError::new(ErrorCode::TextTooLong, message));
+/// Cuts off the blanks that exceed the length of a column, as SQL does. Any other character there is an error.
+fn fit_lengths(values: ArrayRef, column: &Field) -> Result<ArrayRef> {
+    let Some((texts, most)) = values.as_string_opt::<i32>().zip(find_length_limit(column)) else { return Ok(values) };
+    if texts.iter().flatten().all(|text| text.len() <= most) {
+        return Ok(values);
     }
-    Ok(())
+    let mut fitted = StringBuilder::new();
+    for text in texts {
+        let excess = text.and_then(|text| Some(text.split_at(text.char_indices().nth(most)?.0)));
+        if excess.is_some_and(|(_, rest)| rest.bytes().any(|byte| byte != b' ')) {
+            let message = format!("a value of column `{}` has more than {most} characters", column.name());
+            return Err(MeshError::new(ErrorCode::TextTooLong, message));
+        }
+        fitted.append_option(excess.map(|(kept, _)| kept).or(text));
+    }
+    Ok(Arc::new(fitted.finish()))
 }
 
 /// Converts a column to the type of `field`. Fails with GL3011 if a value would change, or is a date that Delta lacks.
@@ -88,8 +96,14 @@ fn convert_for_storage(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
         return Ok(stored);
     }
     let name = field.name();
-    let message =
-        format!("a value of column `{name}` does not fit Delta's `{stored_type}`; round or cast it in the query");
+    let message = if stored_type.is_temporal() {
+        format!(
+            "a value of column `{name}` does not fit Delta, which has microseconds of the years 1 to 9999 and no \
+             `infinity`; cast the column in the query, or leave it out"
+        )
+    } else {
+        format!("a value of column `{name}` does not fit Delta's `{stored_type}`; round or cast it in the query")
+    };
     Err(MeshError::new(ErrorCode::ValueOutOfRange, message))
 }
 
@@ -110,6 +124,9 @@ fn restore_column(stored: &Field) -> (Field, Meaning) {
 /// Returns the meaning of a column of strings. `text_type` is the name of its type, if that is one of `TEXT_TYPES`.
 fn restore_meaning(stored: &Field, text_type: Option<&str>) -> Meaning {
     let logical_type = match LogicalType::read_mark(stored) {
+        Some(marked) if marked.name == PADDED && stored.data_type().is_string() => {
+            return Meaning::Stored(Some(PADDED.to_owned()), None);
+        }
         // An opaque type stays plain text. Only its database has its operators, so it could not even be filtered here.
         Some(marked) if !matches!(marked.rules, Rules::Opaque { .. }) => {
             Some(LogicalType::new(&marked.name, marked.rules.clone()))

@@ -7,6 +7,7 @@ use datafusion::{
     common::DFSchema,
     logical_expr::{Expr, ExprSchemable},
 };
+use greylag_ports::logical_type::PADDED;
 use greylag_protocol::text::json::is_marked;
 
 use super::functions::find_element;
@@ -53,6 +54,14 @@ impl Meaning {
         match self {
             Self::Typed(of) => matches!(of.rules, Rules::Jsonb | Rules::MySqlJson),
             other => matches!(other, Self::Json),
+        }
+    }
+
+    /// Returns the type with which a table has to mark a column, so that its values keep this meaning.
+    pub(super) fn find_stored_type(&self) -> Option<Arc<LogicalType>> {
+        match self {
+            Self::Padded => Some(Arc::new(LogicalType::new(PADDED, Rules::Opaque { is_canonical: true }))),
+            other => other.logical_type().cloned(),
         }
     }
 

@@ -49,7 +49,7 @@ impl AnalyzerRule for LogicalTypes {
 
 /// Of the columns of a plan that has not been analyzed.
 pub(crate) fn list_result_types(mut plan: LogicalPlan) -> Result<Vec<Option<Arc<LogicalType>>>> {
-    Ok(rewrite_plan(&mut plan, None)?.iter().map(|meaning| meaning.logical_type().cloned()).collect())
+    Ok(rewrite_plan(&mut plan, None)?.iter().map(Meaning::find_stored_type).collect())
 }
 
 /// Returns the meaning of each column. The columns keep their names.

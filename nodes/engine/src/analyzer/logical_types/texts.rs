@@ -2,6 +2,7 @@
 
 use std::mem::discriminant;
 
+pub(crate) use greylag_ports::logical_type::PADDED;
 use greylag_protocol::schema::Dialect;
 
 use super::{
@@ -10,8 +11,7 @@ use super::{
 };
 use crate::{catalog::SourceTable, functions::read_json};
 
-/// PostgreSQL's names of three types of text. The field of a cast to such a type has its name.
-pub(crate) const PADDED: &str = "bpchar";
+/// PostgreSQL's names of two more types of text. The field of a cast to such a type, or to [`PADDED`], has its name.
 pub(crate) const VARYING: &str = "character varying";
 pub(crate) const BITS: &str = "bit varying";
 
@@ -23,6 +23,7 @@ pub(super) fn describe_text(table: &SourceTable, column: usize) -> Meaning {
         Some(native) if table.source().dialect == Dialect::Standard && native.type_name.starts_with("character(") => {
             Meaning::Padded
         }
+        Some(native) if table.source().dialect == Dialect::DataFusion && native.type_name == PADDED => Meaning::Padded,
         _ => Meaning::Plain,
     }
 }
