@@ -92,6 +92,7 @@ impl Deletes for DeletedRows {
 
 #[cfg(test)]
 mod tests {
+    #![expect(clippy::unwrap_used)]
     use super::*;
 
     #[test]
