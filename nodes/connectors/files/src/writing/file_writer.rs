@@ -45,6 +45,9 @@ const OPEN_BYTES_MAX: usize = 64 << 20;
 const GROUP_BYTES: usize = 16 << 20;
 /// Size of the waiting rows of all partitions at which those of the largest become a row group.
 const WAITING_BYTES_MAX: usize = 64 << 20;
+/// Size at which a column gives up its dictionary. With Parquet's default, a row group would put most values of a unique
+/// column into one first.
+const DICTIONARY_BYTES_MAX: usize = 128 << 10;
 /// The bytes that a column of a batch takes besides its values.
 const COLUMN_BYTES: usize = 128;
 /// Most row groups that are encoded at a time.
@@ -228,7 +231,8 @@ impl<'a> FileWriter<'a> {
 }
 
 pub(super) fn choose_properties() -> WriterProperties {
-    WriterProperties::builder().set_compression(Compression::SNAPPY).build()
+    let builder = WriterProperties::builder().set_compression(Compression::SNAPPY);
+    builder.set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX).build()
 }
 
 fn begin_file(columns: &SchemaRef) -> Result<(OpenFile, ArrowRowGroupWriterFactory)> {
