@@ -25,7 +25,7 @@ use parquet::{
     errors::ParquetError,
     file::{properties::WriterProperties, writer::SerializedFileWriter},
 };
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 
 use super::{
     data_file::{DataFile, PartitionValues},
@@ -76,6 +76,8 @@ pub(super) struct FileWriter<'a> {
     encodings: VecDeque<(PartitionValues, Encoding)>,
     open: BTreeMap<PartitionValues, OpenFile>,
     written: Vec<DataFile>,
+    /// The last closed file is stored while the rows of the next are encoded.
+    storing: JoinSet<Result<()>>,
 }
 
 #[derive(Default)]
@@ -106,6 +108,7 @@ impl<'a> FileWriter<'a> {
             encodings: VecDeque::new(),
             open: BTreeMap::new(),
             written: Vec::new(),
+            storing: JoinSet::new(),
         })
     }
 
@@ -141,6 +144,7 @@ impl<'a> FileWriter<'a> {
         while let Some(partition) = self.open.keys().next().cloned() {
             self.close_file(partition).await?;
         }
+        self.await_stored().await?;
         // The limit is about new rows. Those that are copied afterwards may lie in any number of partitions.
         self.partitions.clear();
         Ok(&self.written)
@@ -226,7 +230,15 @@ impl<'a> FileWriter<'a> {
             statistics: Some(write_statistics(&footer, &self.file_schema, |_| true)),
             vector: None,
         });
-        self.folder.create_file(path, content).await
+        self.await_stored().await?;
+        let folder = self.folder.clone();
+        self.storing.spawn(async move { folder.create_file(path, content).await });
+        Ok(())
+    }
+
+    async fn await_stored(&mut self) -> Result<()> {
+        let Some(stored) = self.storing.join_next().await else { return Ok(()) };
+        stored.map_err(report_encoding_failure)?
     }
 }
 
