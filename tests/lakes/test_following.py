@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import psycopg
+import pyarrow.parquet
 import pytest
 from deltalake import DeltaTable
 
@@ -224,6 +225,8 @@ def test_changes_all_over_a_table_mark_rows_and_seldom_copy_a_file(mesh, server,
         # So many commits bring a checkpoint and a compaction.
         for step in range(3, 14):
             assert first < change(f"UPDATE wide SET total = total + 1, part = 1 - part WHERE id % {50 * step} < 2")
+        checkpoint = pyarrow.parquet.read_table(max(marts.glob("copy/_delta_log/*.checkpoint.parquet")))
+        assert not any(removal and removal["deletionVector"] for removal in checkpoint["remove"].to_pylist())
         version = describe(mesh, "copy", "version")
         change("UPDATE wide SET total = total WHERE id % 100 < 4")
         assert describe(mesh, "copy", "version") == version

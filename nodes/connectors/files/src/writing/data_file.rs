@@ -92,10 +92,10 @@ impl DataFile {
         json!({"add": self.attach_vector(add)})
     }
 
-    pub(super) fn write_removal(&self, now_unix_ms: u64, changes_data: bool) -> Value {
+    pub(super) fn write_removal(&self, deleted_unix_ms: u64, changes_data: bool) -> Value {
         let remove = json!({
             "path": self.path,
-            "deletionTimestamp": now_unix_ms,
+            "deletionTimestamp": deleted_unix_ms,
             "dataChange": changes_data,
             "extendedFileMetadata": true,
             "partitionValues": self.partition,

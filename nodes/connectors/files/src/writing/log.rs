@@ -2,6 +2,7 @@
 //! identifier.
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
@@ -144,7 +145,13 @@ impl TableLog {
         }})];
         actions.extend(definition.list_actions(base));
         actions.push(json!({"txn": {"appId": self.application, "version": commit.run}}));
-        actions.extend(commit.removed.iter().map(|file| file.write_removal(now_unix_ms, changes_data)));
+        // A file that comes back with another deletion vector needs no tombstone. Checkpoints leave out one that
+        // has expired, and would otherwise repeat each vector of the whole retention.
+        let returning: BTreeSet<&String> = commit.added.iter().map(|file| &file.path).collect();
+        for file in commit.removed {
+            let deleted_unix_ms = if returning.contains(&file.path) { 0 } else { now_unix_ms };
+            actions.push(file.write_removal(deleted_unix_ms, changes_data));
+        }
         actions.extend(commit.added.iter().map(|file| file.write_addition(now_unix_ms, changes_data)));
         Ok(actions.iter().map(|action| action.to_string() + "\n").collect())
     }
