@@ -89,11 +89,12 @@ def measure_following(bench: Bench, rows: int, seconds: int) -> None:
     stopped = threading.Event()
     writer = threading.Thread(target=write_changes, args=(bench.database, rows, commits, stopped))
     writer.start()
+    newest = rows
     try:
         for tenth in range(1, 11):
             end = time.monotonic() + seconds / 10
             while time.monotonic() < end:
-                newest = int(str(bench.read_value("SELECT max(id) FROM views.copy")))
+                newest = int(str(bench.read_value(f"SELECT max(id) FROM views.copy WHERE id >= {newest}")))
                 visible = (newest - rows) // (CHANGES_PER_TRANSACTION // 2)
                 lags += [time.monotonic() - committed for committed in commits[len(lags) : visible]]
                 time.sleep(0.05)

@@ -100,6 +100,7 @@ pub(crate) struct Context {
     store: Store,
     memory: NodeMemory,
     footers: Footers,
+    replayed: writing::ReplayedVersions,
 }
 
 /// Connector for the files under one path.

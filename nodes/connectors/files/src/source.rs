@@ -80,7 +80,8 @@ impl Source {
             return Err(MeshError::invalid_resource(message));
         }
         let store = Store::new(&settings.store, permissions, &route)?;
-        let context = Arc::new(Context { settings, store, memory, footers: Default::default() });
+        let context =
+            Arc::new(Context { settings, store, memory, footers: Default::default(), replayed: Default::default() });
         let account = Account { spec: spec.clone(), options: options.clone(), permissions, route, signer: None };
         let catalog = Catalog::connect(&context, account)?;
         let units = Default::default();

@@ -31,6 +31,7 @@ use crate::{
 };
 
 /// A committed version with its files.
+#[derive(Clone)]
 pub(super) struct TableVersion {
     /// The log does not have the watermark, so it is not set here.
     pub version: StoredVersion,
@@ -74,16 +75,26 @@ impl TableLog {
     /// Returns the latest version, or `None` if there is no table. Fails with GL3003 if the folder has the files of
     /// another writer.
     pub(super) async fn read_latest(&self) -> Result<Option<TableVersion>> {
-        self.folder.check_unlinked(LOG_FOLDER)?;
         let TableFolder { context, path } = &self.folder;
-        let log_entries = context.store.list_folder(&join_path(path, LOG_FOLDER)).await?;
-        let has_commits = log_entries.iter().any(|(name, _)| !name.ends_with(".tmp"));
+        let listing = self.list_log().await?;
+        if let Some(known) = context.replayed.find(self, &listing) {
+            return Ok(Some(known));
+        }
+        let has_commits = listing.iter().any(|(name, _)| !name.ends_with(".tmp"));
         if has_commits {
-            return self.read_wanted(Wanted::Latest).await.map(Some);
+            let latest = self.read_wanted(Wanted::Latest).await?;
+            context.replayed.keep(self, &listing, &latest);
+            return Ok(Some(latest));
         }
         let entries = context.store.list_folder(path).await?;
         let has_only_own_files = entries.iter().all(|(name, _)| find_run(name).is_some());
         if has_only_own_files { Ok(None) } else { Err(self.refuse_foreign()) }
+    }
+
+    /// Returns the names and stamps of the log's files.
+    async fn list_log(&self) -> Result<Vec<(String, u128)>> {
+        self.folder.check_unlinked(LOG_FOLDER)?;
+        self.folder.context.store.list_folder(&join_path(&self.folder.path, LOG_FOLDER)).await
     }
 
     pub(super) async fn read_version(&self, number: u64) -> Result<TableVersion> {
@@ -126,7 +137,11 @@ impl TableLog {
     /// Creates the commit file of a version, and reads that version back. Fails with GL3017 if the version exists.
     pub(super) async fn create_commit(&self, number: u64, actions: String) -> Result<TableVersion> {
         self.folder.create_file(name_commit(number), actions.into()).await?;
-        self.read_version(number).await
+        // Reading the latest version spares the next step a replay. Another writer may have committed since.
+        match self.read_latest().await {
+            Ok(Some(latest)) if latest.version.number == number => Ok(latest),
+            _ => self.read_version(number).await,
+        }
     }
 
     /// Writes the content of a commit file. Fails with GL3003 if the table's features do not allow the commit.

@@ -11,6 +11,7 @@
 //! | `compact` | merges small files |
 //! | `clean` | checkpoints the log, and deletes what no kept version needs |
 //! | `log`, `data_file` | read a version, and write the actions of the next |
+//! | `replayed` | remembers the latest version of each followed table |
 //! | `definition`, `features` | keep what other writers have set, and refuse what cannot be honoured |
 //! | `file_writer`, `statistics` | write rows as Parquet files, and describe those for the log |
 //! | `pruning`, `row_hash` | find the files and rows that a change concerns |
@@ -43,6 +44,7 @@ mod memories;
 mod names;
 mod pruning;
 mod reader;
+mod replayed;
 mod row_hash;
 mod segments;
 mod stage;
@@ -56,6 +58,7 @@ pub(crate) use self::{
     manifest::open_staged,
     memories::{MemoryTable, check_privacy},
     names::find_run,
+    replayed::ReplayedVersions,
     steps::take_step,
     table_steps::take_table_step,
     table_versions::WrittenTables,

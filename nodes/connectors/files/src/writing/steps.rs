@@ -1,5 +1,5 @@
 //! Answers the write requests for the table of a materialized view. Each request starts from the latest version in the
-//! table's log, so an edge keeps nothing between two requests.
+//! table's log, so any edge can answer the next one.
 
 use std::{collections::BTreeMap, sync::Arc};
 
