@@ -87,7 +87,7 @@ pub(super) async fn check_contract(statements: &JobStatements, contract: &Contra
         checked.findings.push(build_finding(PromiseKind::Freshness, None, Ok(verdict))?);
     }
     for (name, metric) in &contract.metrics {
-        let value = statements.read_value(metric.sql.trim().trim_end_matches(';')).await;
+        let value = statements.read_value(trim_statement(&metric.sql)).await;
         let value_bits = value.as_ref().ok().and_then(|value| value.map(f64::to_bits));
         let verdict = value.map(|value| judge_metric(metric, value));
         checked
@@ -209,10 +209,24 @@ fn write_table(contract: &Contract) -> String {
     quoted.join(".")
 }
 
+/// Writes the statement of whose rows a check or a metric tells. Other promises have none.
+pub fn write_promise(contract: &Contract, finding: &Finding) -> Option<String> {
+    let name = finding.name.as_ref()?;
+    match finding.kind {
+        PromiseKind::Check => Some(write_check(contract, contract.checks.get(name)?)),
+        PromiseKind::Metric => Some(trim_statement(&contract.metrics.get(name)?.sql).to_owned()),
+        PromiseKind::Columns | PromiseKind::Freshness => None,
+    }
+}
+
+fn trim_statement(sql: &str) -> &str {
+    sql.trim().trim_end_matches(';')
+}
+
 /// Writes a statement that counts the rows which fail a check. A check is either a query that must return no rows, or a
 /// condition. As in a `CHECK` constraint, a condition that is NULL does not fail.
 fn write_check(contract: &Contract, check: &str) -> String {
-    let check = check.trim().trim_end_matches(';');
+    let check = trim_statement(check);
     // The line break ends a comment that the check may have in its last line.
     if is_query(check) {
         format!("SELECT count(*) FROM ({check}\n) AS failing")

@@ -36,7 +36,7 @@ mod table;
 mod triggers;
 
 pub(super) use self::{
-    checks::validate_contract,
+    checks::{validate_contract, write_promise},
     claims::keep_schedules,
     core::INTERVAL_MS_MIN,
     expiry::expire_files,

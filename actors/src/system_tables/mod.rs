@@ -7,6 +7,7 @@
 mod access;
 mod audit;
 mod catalog;
+mod contracts;
 mod dashboards;
 mod events;
 mod files;

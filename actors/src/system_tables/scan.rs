@@ -15,8 +15,8 @@ use greylag_protocol::{
 use tokio::sync::OnceCell;
 
 use super::{
-    access, audit, catalog, dashboards, events, files, governance, history::HistoryScan, known::Known, mesh, pools,
-    postgres, problems, relations, scheduled, sources, statements, usage,
+    access, audit, catalog, contracts, dashboards, events, files, governance, history::HistoryScan, known::Known, mesh,
+    pools, postgres, problems, relations, scheduled, sources, statements, usage,
 };
 use crate::{
     coordinator::{Coordinator, gather},
@@ -85,7 +85,7 @@ impl Tables {
                 scheduled::list_views(ctx, self.list_known().await?, self.identify_manager().await)
             }
             SystemTable::Contracts => {
-                scheduled::list_promises(ctx, self.list_known().await?, self.identify_manager().await)
+                contracts::list_promises(coordinator, self.list_known().await?, self.identify_manager().await).await
             }
             SystemTable::WrittenTables => super::written::list_relations(self.list_known().await?, reader),
             SystemTable::Triggers => scheduled::list_triggers(ctx, self.identify_manager().await),

@@ -1,14 +1,13 @@
-//! Makes the rows of `system.materialized_views`, `system.contracts` and `system.triggers`.
+//! Makes the rows of `system.materialized_views` and `system.triggers`.
 //!
-//! INVARIANT: a reader who does not manage a view or contract sees it only if it may know of its table. Such a reader
-//! sees no counts or errors, because they are about all rows. The outcome of a check needs the right to all values.
-//! Only its managers see a trigger.
+//! INVARIANT: a reader who does not manage a view sees it only if it may know of its table. Such a reader sees no counts
+//! or errors, because they are about all rows. Only its managers see a trigger.
 
 use arrow::array::RecordBatch;
 use greylag_protocol::{
     Result,
     duration::write_duration,
-    state::{ControlState, PromiseKind, ResourceId, Schedule},
+    state::{ControlState, ResourceId, Schedule},
 };
 
 use super::known::Known;
@@ -17,7 +16,7 @@ use crate::{
     scheduler::{core::find_due_time, name_slot},
     system_catalog::{
         UnixMs,
-        scheduled::{CONTRACTS, ContractsRow, MATERIALIZED_VIEWS, MaterializedViewsRow, TRIGGERS, TriggersRow},
+        scheduled::{MATERIALIZED_VIEWS, MaterializedViewsRow, TRIGGERS, TriggersRow},
     },
 };
 
@@ -85,39 +84,6 @@ fn name_view_state(schedule: &Schedule) -> &'static str {
     }
 }
 
-pub fn list_promises(ctx: &NodeCtx, known: &Known, manages: impl Fn(ResourceId) -> bool) -> Result<RecordBatch> {
-    let state = ctx.mesh.state();
-    let now_unix_ms = ctx.environment.clock.unix_ms();
-    let mut rows = Vec::new();
-    for (name, contract) in &state.contracts {
-        let is_managed = manages(ResourceId::Contract(name.clone()));
-        if !is_managed && !is_known(known, name) {
-            continue;
-        }
-        let schedule = state.schedules.get(name);
-        let last_run = schedule.and_then(|schedule| schedule.last.as_ref());
-        let sees_all_values =
-            known.tables.iter().any(|table| table.visibility.plain && table.name.to_string() == *name);
-        for finding in contract.value.list_findings(schedule, now_unix_ms) {
-            // The outcome of a check tells of rows and values that a policy may hide.
-            if matches!(finding.kind, PromiseKind::Check | PromiseKind::Metric) && !is_managed && !sees_all_values {
-                continue;
-            }
-            rows.push(ContractsRow {
-                value: finding.get_value(),
-                name: name.clone(),
-                owner: contract.value.owner.clone(),
-                kind: finding.kind.as_str(),
-                check_name: finding.name,
-                status: finding.status.as_str(),
-                detail: if is_managed { finding.detail } else { None },
-                checked: last_run.map(|run| UnixMs(run.ended_unix_ms)),
-            });
-        }
-    }
-    CONTRACTS.build_batch(rows)
-}
-
 pub fn list_triggers(ctx: &NodeCtx, manages: impl Fn(ResourceId) -> bool) -> Result<RecordBatch> {
     let state = ctx.mesh.state();
     let mut rows = Vec::new();
@@ -143,7 +109,7 @@ pub fn list_triggers(ctx: &NodeCtx, manages: impl Fn(ResourceId) -> bool) -> Res
 }
 
 /// Whether the reader may know of the table or view with this full name.
-fn is_known(known: &Known, name: &str) -> bool {
+pub(super) fn is_known(known: &Known, name: &str) -> bool {
     known.tables.iter().any(|table| table.name.to_string() == name)
 }
 
