@@ -11,6 +11,7 @@ import pyarrow
 import pyarrow.flight
 import pyarrow.parquet
 import pytest
+from adbc_driver_flightsql import dbapi as flightsql
 from deltalake import DeltaTable, write_deltalake
 
 from manual import list_examples
@@ -306,26 +307,58 @@ def test_deltalake_appends_beside_statements_and_a_conflict_undoes_all_tables(me
         assert session.execute("UPDATE b SET n = n + 1").rowcount == 1 and read_delta(folders["b"]) == [(8,)]
 
 
-def test_a_ticket_that_is_redeemed_twice_writes_once(mesh, marts):
-    def wrap(name, text):
+def authorize(mesh):
+    return f"Bearer {mesh.locate_postgres().rpartition('password=')[2]}"
+
+
+@pytest.mark.parametrize("failover", [b"true", b"false"])
+def test_a_ticket_that_is_redeemed_twice_writes_once(mesh, marts, failover):
+    def describe(name, text):
         """Encodes a command of Flight SQL whose first field is a short text."""
         url = f"type.googleapis.com/arrow.flight.protocol.sql.{name}".encode()
-        return bytes([0x0A, len(url), *url, 0x12, len(text) + 2, 0x0A, len(text), *text.encode()])
+        command = bytes([0x0A, len(url), *url, 0x12, len(text) + 2, 0x0A, len(text), *text.encode()])
+        return pyarrow.flight.FlightDescriptor.for_command(command)
+
+    def redeem(info):
+        return client.do_get(info.endpoints[0].ticket, options).read_all()["result"].to_pylist()
 
     mesh.rows("CREATE TABLE marts.t (n int)")
-    token = mesh.locate_postgres().rpartition("password=")[2]
-    options = pyarrow.flight.FlightCallOptions(headers=[(b"authorization", f"Bearer {token}".encode())])
+    headers = [(b"authorization", authorize(mesh).encode()), (b"greylag-failover", failover)]
+    options = pyarrow.flight.FlightCallOptions(headers=headers)
     with pyarrow.flight.connect(mesh.locate_flight()) as client:
-        command = wrap("CommandStatementQuery", "INSERT INTO marts.t VALUES (1)")
-        info = client.get_flight_info(pyarrow.flight.FlightDescriptor.for_command(command), options)
-        for _ in range(2):
-            assert client.do_get(info.endpoints[0].ticket, options).read_all()["result"].to_pylist() == ["INSERT 0 1"]
-        update = pyarrow.flight.FlightDescriptor.for_command(wrap("CommandStatementUpdate", "UPDATE marts.t SET n = 2"))
-        writer, reader = client.do_put(update, pyarrow.schema([]), options)
+        redeemed = []
+        for sql, tag in [
+            ("DELETE FROM marts.t", "DELETE 0"),
+            ("INSERT INTO marts.t VALUES (1)", "INSERT 0 1"),
+            ("COPY marts.t TO 'marts/t.csv'", "COPY 1"),
+        ]:
+            redeemed.append((client.get_flight_info(describe("CommandStatementQuery", sql), options), [tag]))
+            assert all(redeem(info) == result for info, result in redeemed)
+        writer, reader = client.do_put(
+            describe("CommandStatementUpdate", "UPDATE marts.t SET n = 2"), pyarrow.schema([]), options
+        )
         writer.done_writing()
         assert reader.read().to_pybytes() == b"\x08\x01"
         writer.close()
     assert mesh.rows("SELECT n FROM marts.t") == [(2,)]
+
+
+def test_adbc_writes_without_fetching_and_with_many_rows_of_values(mesh, marts):
+    arguments = {"adbc.flight.sql.authorization_header": authorize(mesh)}
+    insert = "INSERT INTO marts.t VALUES ($1)"
+    with flightsql.connect(mesh.locate_flight(), arguments, autocommit=True) as session, session.cursor() as cursor:
+        cursor.execute("CREATE TABLE marts.t (n int NOT NULL)")
+        cursor.execute("INSERT INTO marts.t VALUES (1)")
+        cursor.execute(insert, [2])
+        assert cursor.fetchall() == [("INSERT 0 1",)]
+        with pytest.raises(flightsql.Error, match="`n`"):
+            cursor.execute("INSERT INTO marts.t VALUES (NULL)")
+        cursor.executemany(insert, [[3], [4]])
+        assert cursor.rowcount == 2
+        for values, reason in [([[5], [None]], "`n`"), ([[6]] * 1_001, "at most 1000 rows")]:
+            with pytest.raises(flightsql.Error, match=reason):
+                cursor.executemany(insert, values)
+    assert mesh.column("SELECT n FROM marts.t ORDER BY 1") == [1, 2, 3, 4]
 
 
 @pytest.mark.parametrize("kills", [2, pytest.param(20, marks=pytest.mark.long)])

@@ -117,12 +117,16 @@ impl Writer {
         }
         let subject = AuditSubject::new(write::name_call(&statement), subject);
         let own = ctx.clone();
+        let may_be_repeated = session.options.write_id.is_some();
         recorded(ctx, session, subject, async move {
             let mut outcome = staged.map(|(tag, _)| tag);
             if is_alone {
-                if let Ok(tag) = outcome {
-                    outcome =
-                        commit::commit_changes(&own, id, Arc::unwrap_or_clone(workspace.get_changes()), tag).await;
+                let changes = Arc::unwrap_or_clone(workspace.get_changes());
+                // A statement that has changed nothing could change something if it ran again.
+                if (may_be_repeated || !changes.is_empty())
+                    && let Ok(tag) = outcome
+                {
+                    outcome = commit::commit_changes(&own, id, changes, tag).await;
                 }
                 workspace.clear();
                 release_drafts(&own, &workspace);

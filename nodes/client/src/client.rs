@@ -206,7 +206,8 @@ impl Client {
         request
     }
 
-    /// Plans a statement without running it, and returns the info needed to fetch its result.
+    /// Plans a statement without running it, and returns the info needed to fetch its result. A statement that writes
+    /// to a table does run, unless this client has asked for failover.
     pub async fn flight_info(&self, sql: &str) -> Result<FlightInfo> {
         self.request_info(self.request(statement(sql))).await
     }

@@ -23,9 +23,9 @@ use arrow_flight::{
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use greylag_client::status::to_status;
-use greylag_protocol::sql::writes::is_write;
 use greylag_protocol::{
     MeshError, Result,
+    sql::writes::is_write,
     statement::{Session, SessionOptions, StatementInfo, StatementService},
 };
 use prost::Message;
@@ -160,6 +160,12 @@ impl Gateway {
     }
 }
 
+/// Whether a statement runs before its ticket is returned. A client that `follows` repeats lost calls, so its writes run
+/// with their tickets, by which the mesh recognises a repetition.
+fn runs_at_once(sql: &str, follows: bool) -> bool {
+    !follows && is_write(sql)
+}
+
 /// Defines the pair of methods for each kind of catalog request.
 macro_rules! questions {
     ($($info:ident $get:ident $command:ty;)*) => {
@@ -221,11 +227,15 @@ impl FlightSqlService for Gateway {
                 }
             }
         }
+        let follows = headers::follows(request.metadata());
+        if runs_at_once(&sql, follows) {
+            let info = updates::run_at_once(self.service.as_ref(), &session, &sql, None, request.into_inner()).await;
+            return or_status(info.map(Response::new));
+        }
         let described = or_status(self.service.describe(&session, &sql, None).await)?;
         let schema = or_status(schema_message(&result_schema(&described.schema)))?;
         let options = SessionOptions { described: described.query, ..session.options };
         let ticket = Ticket::new(Purpose::Statement, &session.principal, &sql, options, now_unix_ms());
-        let follows = headers::follows(request.metadata());
         Ok(Response::new(or_status(self.statement_info(&ticket, schema, request.into_inner(), follows))?))
     }
 
@@ -242,12 +252,15 @@ impl FlightSqlService for Gateway {
         or_status(self.run(session, or_status(ticket)?, resume).await)
     }
 
-    /// A statement in place of a ticket. arrow-flight knows no such call.
+    /// The tag of a write, or a statement in place of a ticket. arrow-flight knows neither.
     async fn do_get_fallback(
         &self,
         request: Request<FlightTicket>,
         message: Any,
     ) -> Answer<Response<<Self as FlightService>::DoGetStream>> {
+        if let Some(result) = updates::repeat_tag(&message) {
+            return or_status(result.map(Response::new));
+        }
         let Ok(Some(statement)) = message.unpack::<CommandStatementQuery>() else {
             return Err(to_status(&MeshError::unsupported("the ticket is not for a result")));
         };
@@ -324,10 +337,16 @@ impl FlightSqlService for Gateway {
                 }
             }
         }
+        let follows = headers::follows(request.metadata());
+        if runs_at_once(&prepared.sql, follows) {
+            let values = or_status(prepared.parameters.as_ref().map(parameters::read).transpose())?;
+            let descriptor = request.into_inner();
+            let info = updates::run_at_once(self.service.as_ref(), &session, &prepared.sql, values, descriptor).await;
+            return or_status(info.map(Response::new));
+        }
         let options = SessionOptions { described: prepared.options.described, ..session.options };
         let mut ticket = Ticket::new(Purpose::Statement, &session.principal, &prepared.sql, options, now_unix_ms());
         ticket.parameters = prepared.parameters;
-        let follows = headers::follows(request.metadata());
         Ok(Response::new(or_status(self.statement_info(
             &ticket,
             prepared.schema.into(),

@@ -1,4 +1,4 @@
-//! Values bound to a prepared statement, as uploaded by a client: a schema and one batch of one row. They are decoded
+//! Values bound to a prepared statement, as uploaded by a client: a schema and one batch. They are decoded
 //! by the mesh's own validating reader, not by Arrow's, and stored unchanged in the statement's handle.
 
 use arrow::{
@@ -18,13 +18,18 @@ pub(super) type Bound = (Vec<u8>, Vec<u8>);
 /// Receives the values. GL1007 unless the upload is exactly one row.
 pub(super) async fn receive(upload: impl Stream<Item = Result<FlightData, Status>>) -> Result<Bound> {
     let bound = receive_upload(upload).await?.ok_or_else(|| MeshError::invalid_parameters("no values are bound"))?;
-    check_one_row(bound)
+    match read(&bound)?.num_rows() {
+        1 => Ok(bound),
+        rows => {
+            Err(MeshError::invalid_parameters(format!("{rows} rows of values are bound, but exactly one is required")))
+        }
+    }
 }
 
-/// The same for an update, whose upload has no batch or no columns if the statement has no placeholders.
+/// Receives any number of rows for an update. Its upload has no batch or no columns if it has no placeholders.
 pub(super) async fn receive_if_any(upload: impl Stream<Item = Result<FlightData, Status>>) -> Result<Option<Bound>> {
     match receive_upload(upload).await? {
-        Some(bound) if read(&bound)?.num_columns() > 0 => check_one_row(bound).map(Some),
+        Some(bound) if read(&bound)?.num_columns() > 0 => Ok(Some(bound)),
         _ => Ok(None),
     }
 }
@@ -53,18 +58,7 @@ async fn receive_upload(upload: impl Stream<Item = Result<FlightData, Status>>) 
     Ok(schema.zip(batch))
 }
 
-fn check_one_row(bound: Bound) -> Result<Bound> {
-    let row = read(&bound)?;
-    if row.num_rows() != 1 {
-        return Err(MeshError::invalid_parameters(format!(
-            "{} rows of values are bound, but exactly one is required",
-            row.num_rows()
-        )));
-    }
-    Ok(bound)
-}
-
-/// Decodes the bound row. Its columns are named `$1`, `$2`, ... in order, whatever the client called them.
+/// Decodes the bound rows. Their columns are named `$1`, `$2`, ... in order, whatever the client called them.
 pub(super) fn read((schema, batch): &Bound) -> Result<RecordBatch> {
     let read = ipc::Decoder::new(schema).and_then(|mut decoder| decoder.batch(batch.clone().into()));
     let row = read.map_err(|e| MeshError::invalid_parameters(format!("bound values cannot be read: {}", e.message)))?;
