@@ -44,6 +44,16 @@ pub(crate) struct Output {
     pub table: TableName,
     pub columns: SchemaRef,
     pub lineage: Lineage,
+    pub change: Option<Lifecycle>,
+}
+
+/// What a run has done to a table or view as a whole.
+pub(crate) enum Lifecycle {
+    Created,
+    Replaced,
+    /// It had this name before.
+    Renamed(TableName),
+    Dropped,
 }
 
 #[derive(Clone, Copy)]
@@ -82,6 +92,8 @@ fn write_event(namespace: &str, run: &LineageRun, state: RunState<'_>, unix_ms: 
     let job_type = json!({"processingType": "BATCH", "integration": "GREYLAG", "jobType": run.kind});
     let mut inputs = run.inputs.clone();
     inputs.extend(run.output.iter().flat_map(|output| &output.lineage.tables).map(ToString::to_string));
+    let origins = run.output.iter().flat_map(|output| output.lineage.columns.values().flatten());
+    inputs.extend(origins.map(|origin| origin.table.to_string()));
     let time = timestamp_ms_to_datetime(unix_ms.cast_signed()).unwrap_or_default();
     json!({
         "eventType": event_type,
@@ -109,14 +121,27 @@ fn write_output(namespace: &str, output: &Output) -> Value {
         let origins: Value = origins.iter().map(|origin| write_origin(namespace, origin)).collect();
         (column.clone(), json!({"inputFields": origins}))
     });
-    json!({
-        "namespace": namespace,
-        "name": output.table.to_string(),
-        "facets": {
-            "schema": write_facet("1-1-1", "SchemaDatasetFacet", json!({"fields": fields.collect::<Value>()})),
-            "columnLineage": write_facet("1-2-0", "ColumnLineageDatasetFacet", json!({"fields": columns.collect::<Map<_, _>>()})),
-        },
-    })
+    let mut facets = json!({
+        "schema": write_facet("1-1-1", "SchemaDatasetFacet", json!({"fields": fields.collect::<Value>()})),
+        "columnLineage": write_facet("1-2-0", "ColumnLineageDatasetFacet", json!({"fields": columns.collect::<Map<_, _>>()})),
+    });
+    if let Some(change) = &output.change {
+        let facet = write_lifecycle(namespace, change);
+        facets["lifecycleStateChange"] = write_facet("1-0-1", "LifecycleStateChangeDatasetFacet", facet);
+    }
+    json!({"namespace": namespace, "name": output.table.to_string(), "facets": facets})
+}
+
+fn write_lifecycle(namespace: &str, change: &Lifecycle) -> Value {
+    match change {
+        Lifecycle::Created => json!({"lifecycleStateChange": "CREATE"}),
+        Lifecycle::Replaced => json!({"lifecycleStateChange": "OVERWRITE"}),
+        Lifecycle::Dropped => json!({"lifecycleStateChange": "DROP"}),
+        Lifecycle::Renamed(former) => json!({
+            "lifecycleStateChange": "RENAME",
+            "previousIdentifier": {"namespace": namespace, "name": former.to_string()},
+        }),
+    }
 }
 
 fn write_origin(namespace: &str, origin: &ColumnOrigin) -> Value {

@@ -94,6 +94,19 @@ def test_columns_are_traced_through_every_operator(mesh, shop):
             {"a": ["computed total"], "b": ["copied day"]},
         ),
         ("SELECT (SELECT min(day) FROM shop.orders) AS a", {"a": ["aggregated day"]}),
+        ("SELECT a FROM shop.orders o, unnest(ARRAY[o.id]) AS u (a)", {"a": ["computed id"]}),
+        ("SELECT l.a FROM shop.orders o, LATERAL (SELECT o.id AS a) l", {"a": ["copied id"]}),
+        (
+            "SELECT (SELECT o.id + max(i.total) FROM shop.orders i) AS a FROM shop.orders o",
+            {"a": ["computed id", "aggregated total"]},
+        ),
+        (
+            (
+                "WITH RECURSIVE r (a, b, n) AS (SELECT 0::bigint, id, 1 FROM shop.orders "
+                "UNION ALL SELECT b, a, n + 1 FROM r WHERE n < 2) SELECT a FROM r"
+            ),
+            {"a": ["copied id"]},
+        ),
     ]:
         mesh.rows(f"CREATE OR REPLACE VIEW traced AS {query}")
         assert list_flows(mesh, "greylag.views.traced") == expected, query
@@ -133,6 +146,55 @@ def test_a_written_table_collects_its_origins_and_reports_only_commits(mesh, sho
         "AGGREGATION",
     )
     assert not [event for event in server.events if re.search("never|draft|news", json.dumps(event))]
+
+
+def test_origins_follow_their_own_table_and_never_pass_to_another_of_the_same_name(mesh, shop, server):
+    mesh.rows("CREATE TABLE marts.early AS SELECT id AS a, id AS b FROM shop.orders WHERE false")
+    mesh.rows("CREATE OR REPLACE TABLE marts.early AS SELECT * FROM marts.early")
+    assert list_flows(mesh, "marts.main.early") == {"a": ["copied id"], "b": ["copied id"]}
+    mesh.rows("GRANT SELECT ON marts.early TO PUBLIC")
+    mesh.rows("CREATE TABLE marts.late AS SELECT a, b, 0 AS c FROM marts.early UNION ALL SELECT 1, 2, 3")
+    mesh.rows("UPDATE marts.late SET c = a + 1")
+    mesh.rows("ALTER TABLE marts.late RENAME a TO first")
+    mesh.rows("ALTER TABLE marts.late RENAME TO last")
+    own = {"c": ["computed marts.main.last.first"]}
+    mesh.rows("ALTER TABLE marts.early DROP COLUMN b")
+    mesh.rows("ALTER TABLE marts.early ADD COLUMN b int")
+    assert list_flows(mesh, "marts.main.last") == {"first": ["copied marts.main.early.a"], **own}
+    mesh.rows("DROP TABLE marts.early")
+    mesh.rows("CREATE TABLE marts.early (a int)")
+    assert list_flows(mesh, "marts.main.last") == own
+
+    def list_changes(table):
+        ended = [event for event in server.events if (event["job"]["name"], event["eventType"]) == (table, "COMPLETE")]
+        changes = [event["outputs"][0]["facets"].get("lifecycleStateChange") for event in ended]
+        return [(change["lifecycleStateChange"], change.get("previousIdentifier")) for change in changes if change]
+
+    expected = [("CREATE", None), ("OVERWRITE", None), ("DROP", None), ("CREATE", None)]
+    wait_for("the events", lambda: list_changes("marts.main.early") == expected)
+    [(change, former)] = list_changes("marts.main.last")
+    assert (change, former["name"]) == ("RENAME", "marts.main.late")
+
+
+def test_a_promise_tells_a_reader_nothing_of_rows_that_it_may_not_see(mesh, shop):
+    filtering = '@id("north") @tables("shop.*.*") forbid (principal == User::"eve", action, resource is Row)'
+    mesh.apply("north.cedar", f'{filtering} unless {{ resource has region && resource.region == "north" }}; {READING}')
+    mesh.rows("CREATE TABLE marts.open AS SELECT 1 AS n")
+    mesh.rows("CREATE VIEW marts.passed AS SELECT * FROM shop.orders")
+    mesh.rows("GRANT SELECT ON marts.open, marts.passed TO PUBLIC")
+    tables = {"own": "marts.open", "foreign": "shop.orders", "viewed": "marts.passed"}
+    contract = {
+        "kind": "Contract",
+        "name": "marts.main.open",
+        "metrics": {name: {"sql": f"SELECT count(*) FROM {table}"} for name, table in tables.items()},
+        "checks": {"positive": "n > 0", "joined": "n IN (SELECT id FROM shop.orders)"},
+    }
+    mesh.call_json("PUT", "/v1/resources", contract)
+    for user, expected in [("eve", ["own", "positive"]), ("ada", ["foreign", "joined", "own", "positive"])]:
+        token = mesh.issue_token(user, "--role", "analyst")
+        assert [name for (name,) in mesh.rows("SELECT check_name FROM system.contracts ORDER BY 1", token)] == expected
+    mesh.run("drop", "contract", "marts.main.open")
+    mesh.run("drop", "policy", "north")
 
 
 def test_refreshes_are_reported_with_their_outcomes(mesh, shop, server):

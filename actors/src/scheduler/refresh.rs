@@ -125,7 +125,7 @@ pub(super) async fn refresh_view(
     if ctx.lineage.is_reported() && !is_routine {
         let names = definition.columns.fields().iter().map(|field| field.name());
         let lineage = statements.trace_lineage(&definition.prepared).await.unwrap_or_default().name_columns(0, names);
-        output = Some(Output { table: table_name.clone(), columns: definition.columns.clone(), lineage });
+        output = Some(Output { table: table_name.clone(), columns: definition.columns.clone(), lineage, change: None });
     }
     let mut publication = Publication {
         // The log assigns the sequence number.

@@ -78,9 +78,7 @@ pub(super) async fn find_outcome(ctx: &NodeCtx, id: Uuid) -> Result<Option<Strin
 /// Commits changes, and returns the tag of the statement that has made them. If another call with the same id was
 /// faster, that one counts. Fails with GL3022 if the outcome is not known.
 pub(super) async fn commit_changes(ctx: &NodeCtx, id: Uuid, changes: Changes, tag: String) -> Result<String> {
-    if changes.is_empty() {
-        return Ok(tag);
-    }
+    let before = ctx.mesh.state();
     let deadline = Instant::now() + COMMIT_MAX;
     let mut attempts = 0;
     // A proposal that has got no answer may still reach the log.
@@ -105,7 +103,7 @@ pub(super) async fn commit_changes(ctx: &NodeCtx, id: Uuid, changes: Changes, ta
         sleep(RETRY.jittered(attempts, rand::random())).await;
     }
     let tag = await_end(ctx, id, deadline).await?;
-    report_commit(ctx, &changes);
+    report_commit(ctx, &before.written, &changes);
     Ok(tag)
 }
 

@@ -27,7 +27,7 @@ use greylag_protocol::{
 use uuid::Uuid;
 
 use super::{
-    lineage::alter_lineage,
+    lineage::{alter_lineage, rename_own_origins},
     names::{check_kind, check_name},
     rows::quote_table,
     steps::take_step,
@@ -129,8 +129,9 @@ impl Write<'_> {
                 rows = Some(self.stage_query(&relation, &sql, EditKind::Append, Some(&columns.0)).await?);
             }
         }
-        let lineage = self.trace_query(&prepared.references, &prepared.grant, &relation, 0).await?;
+        let mut lineage = self.trace_query(&prepared.references, &prepared.grant, &relation, 0).await?;
         if let Some(former) = former {
+            lineage.replace_table(&name, &former.lineage);
             // A view has no rows of its own, so it stays with its owner and readers, as in PostgreSQL.
             if creation.kind == RelationKind::View {
                 relation.owner = former.owner.clone();
@@ -180,6 +181,7 @@ impl Write<'_> {
                 return Err(report_taken(&name));
             }
             self.bind_name(&relation.name, None);
+            rename_own_origins(&mut relation, &name);
             relation.name = name.clone();
             self.bind_name(&name, Some(relation));
         }
@@ -203,7 +205,7 @@ impl Write<'_> {
             for alteration in alterations {
                 check_partitions_stay(&storage.partition_by, alteration)?;
                 alter_outputs(&mut outputs, &mut storage.rules, alteration)?;
-                alter_lineage(&mut table.lineage, alteration);
+                alter_lineage(&mut table, alteration);
             }
             let outputs: Vec<String> =
                 outputs.iter().map(|(name, value)| format!("{value} AS {}", quote_identifier(name))).collect();

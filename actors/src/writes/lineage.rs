@@ -1,12 +1,11 @@
 //! Notes where written rows have come from, and reports committed writes as runs of OpenLineage.
 
-use std::collections::BTreeMap;
-
 use greylag_protocol::{
     Result,
-    lineage::{Lineage, QueryLineage},
+    lineage::{ColumnOrigin, Lineage, QueryLineage},
+    name::TableName,
     sql::writes::Alteration,
-    state::{Changes, Relation},
+    state::{Changes, Relation, Written},
 };
 use uuid::Uuid;
 
@@ -14,7 +13,7 @@ use super::write::Write;
 use crate::{
     NodeCtx,
     coordinator::query::planning::Prepared,
-    lineage::{LineageRun, Output, RunState},
+    lineage::{Lifecycle, LineageRun, Output, RunState},
     ports::planner::{Grant, References},
 };
 
@@ -25,7 +24,7 @@ impl Write<'_> {
     }
 
     /// Traces a query whose columns are those of a relation from the position `first` on. A temporary table is replaced
-    /// by its own origins, and the relation itself is left out.
+    /// by its own origins.
     pub(super) async fn trace_query(
         &self,
         references: &References,
@@ -38,7 +37,6 @@ impl Write<'_> {
         for temporary in self.list_relations(Relation::is_temporary) {
             lineage.replace_table(&temporary.name, &temporary.lineage);
         }
-        lineage.replace_table(&relation.name, &Lineage::default());
         Ok(lineage)
     }
 
@@ -58,40 +56,85 @@ impl Write<'_> {
     }
 }
 
-pub(super) fn alter_lineage(lineage: &mut Lineage, alteration: &Alteration) {
+/// Leaves out that a column of a changed table comes from itself. The table stays only as an origin of other columns.
+pub(super) fn omit_kept_values(lineage: &mut Lineage, table: &TableName) {
+    lineage.tables.remove(table);
+    lineage.columns.retain(|column, origins| {
+        origins.retain(|origin| origin.table != *table || origin.column != *column);
+        !origins.is_empty()
+    });
+}
+
+pub(super) fn rename_own_origins(relation: &mut Relation, name: &TableName) {
+    change_own_origins(relation, |origin| origin.table = name.clone());
+}
+
+pub(super) fn alter_lineage(table: &mut Relation, alteration: &Alteration) {
     match alteration {
-        Alteration::DropColumn { name, .. } => drop(lineage.columns.remove(name)),
+        Alteration::DropColumn { name, .. } => drop(table.lineage.columns.remove(name)),
         Alteration::RenameColumn { from, to } => {
-            let origins = lineage.columns.remove(from);
-            lineage.columns.extend(origins.map(|origins| (to.clone(), origins)));
+            let origins = table.lineage.columns.remove(from);
+            table.lineage.columns.extend(origins.map(|origins| (to.clone(), origins)));
+            change_own_origins(table, |origin| {
+                if origin.column == *from {
+                    origin.column.clone_from(to);
+                }
+            });
         }
         _ => {}
     }
 }
 
-/// Reports a run for each table whose rows a commit has changed, and for each view that it has declared.
-pub(super) fn report_commit(ctx: &NodeCtx, changes: &Changes) {
+/// Changes the origins that are columns of the relation itself.
+fn change_own_origins(relation: &mut Relation, change: impl Fn(&mut ColumnOrigin)) {
+    for origins in relation.lineage.columns.values_mut() {
+        let mut own: Vec<ColumnOrigin> = origins.extract_if(.., |origin| origin.table == relation.name).collect();
+        own.iter_mut().for_each(&change);
+        origins.extend(own);
+    }
+}
+
+/// Reports a run for each relation that a commit has created, replaced, renamed or dropped, or whose rows it has changed.
+/// `before` has the relations as they were before that commit.
+pub(super) fn report_commit(ctx: &NodeCtx, before: &Written, changes: &Changes) {
     if !ctx.lineage.is_reported() {
         return;
     }
-    let state = ctx.mesh.state();
     let now_unix_ms = ctx.environment.clock.unix_ms();
-    let mut written: BTreeMap<String, (&Relation, &Lineage, u64)> = BTreeMap::new();
-    let declared = changes.relations.values().flatten();
-    for relation in declared.clone().filter(|relation| relation.storage.is_none()) {
-        written.insert(relation.name.to_string(), (relation, &relation.lineage, now_unix_ms));
-    }
-    for (folder, edit) in &changes.edits {
-        let mut relations = declared.clone().chain(state.written.relations.values());
-        if let Some(relation) = relations.find(|relation| relation.find_folder() == Some(folder)) {
-            written.insert(relation.name.to_string(), (relation, &edit.lineage, edit.began_unix_ms));
-        }
-    }
-    for (job, (relation, lineage, began_unix_ms)) in written {
-        let output =
-            Output { table: relation.name.clone(), columns: relation.columns.0.clone(), lineage: lineage.clone() };
+    let after = before.view_with(changes);
+    let report = |relation: &Relation, lineage: &Lineage, change: Option<Lifecycle>, began_unix_ms: u64| {
+        let table = relation.name.clone();
+        let job = table.to_string();
+        let output = Output { table, columns: relation.columns.0.clone(), lineage: lineage.clone(), change };
         let run = LineageRun { id: Uuid::new_v4(), job, kind: "WRITE", inputs: [].into(), output: Some(output) };
         ctx.lineage.report(&run, RunState::Started, began_unix_ms);
         ctx.lineage.report(&run, RunState::Completed, now_unix_ms);
+    };
+    for relation in after.list_relations() {
+        let edit = relation.find_folder().and_then(|folder| changes.edits.get(folder));
+        let is_declared = changes.relations.contains_key(&relation.name.to_string());
+        match (edit, is_declared.then(|| find_lifecycle(before, relation)).flatten()) {
+            (Some(edit), change) => report(relation, &edit.lineage, change, edit.began_unix_ms),
+            (None, Some(change)) => report(relation, &relation.lineage, Some(change), now_unix_ms),
+            (None, None) => {}
+        }
+    }
+    let freed = changes.relations.iter().filter(|(_, relation)| relation.is_none());
+    for former in freed.filter_map(|(name, _)| before.relations.get(name)) {
+        let is_renamed = former.find_folder().is_some_and(|folder| changes.list_folders().any(|own| own == folder));
+        if !is_renamed {
+            report(former, &Lineage::default(), Some(Lifecycle::Dropped), now_unix_ms);
+        }
+    }
+}
+
+/// Finds how a relation has got its name. It is `None` if the relation has had that name before.
+fn find_lifecycle(before: &Written, relation: &Relation) -> Option<Lifecycle> {
+    let folder = relation.find_folder();
+    let same_rows = before.relations.values().find(|former| folder.is_some() && former.find_folder() == folder);
+    match (same_rows, before.relations.get(&relation.name.to_string())) {
+        (Some(former), _) => (former.name != relation.name).then(|| Lifecycle::Renamed(former.name.clone())),
+        (None, None) => Some(Lifecycle::Created),
+        (None, Some(former)) => (folder.is_some() || former.query != relation.query).then_some(Lifecycle::Replaced),
     }
 }

@@ -21,6 +21,7 @@ use greylag_protocol::{
 };
 
 use super::{
+    lineage::omit_kept_values,
     steps::{send_rows, take_step},
     write::{Write, remove_position},
 };
@@ -179,9 +180,10 @@ impl Write<'_> {
         let first = if has_former_rows { table.columns.0.fields().len() } else { 0 };
         let mut lineage = Lineage::default();
         if let Some((references, grant)) = &rows.authorized
-            && references.tables.iter().any(|read| *read != table.name)
+            && !references.tables.is_empty()
         {
             lineage = self.trace_query(references, grant, table, first).await?;
+            omit_kept_values(&mut lineage, &table.name);
         }
         let count = self.stage_expected(table, rows, kind, expected).await?;
         self.note_lineage(table, &lineage);

@@ -9,6 +9,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, Result,
     lineage::Lineage,
     messages::write::STAGED_AGE_MAX,
+    name::TableName,
     state::{Changes, ControlState, EndedCommit, Folder, MAIN_SCHEMA, PendingCommit, Relation, WriteCommand, Written},
 };
 use uuid::Uuid;
@@ -252,6 +253,8 @@ fn publish_names(state: &mut ControlState, changes: Changes, now_unix_ms: u64) {
     let ControlState { written, sources, .. } = state;
     let used: BTreeSet<String> = changes.list_folders().map(str::to_owned).collect();
     let mut touched = used.clone();
+    let changed: Vec<TableName> =
+        changes.relations.keys().filter_map(|name| Some(written.relations.get(name)?.name.clone())).collect();
     for (name, relation) in changes.relations {
         let former = written.relations.remove(&name);
         touched.extend(former.and_then(|former| former.storage).map(|storage| storage.folder));
@@ -260,6 +263,7 @@ fn publish_names(state: &mut ControlState, changes: Changes, now_unix_ms: u64) {
             written.relations.insert(name, relation);
         }
     }
+    forget_lost_origins(written, &changed);
     for name in touched {
         let Some(folder) = written.folders.get_mut(&name) else { continue };
         // Statements that have begun may still read a dropped table.
@@ -272,6 +276,22 @@ fn publish_names(state: &mut ControlState, changes: Changes, now_unix_ms: u64) {
         match schema {
             Some(schema) => drop(written.schemas.entry(name).or_insert(schema)),
             None => drop(written.schemas.remove(&name)),
+        }
+    }
+}
+
+/// Removes the origins that no longer exist in these relations, because their names may be given to others. A view keeps
+/// its origins, since it finds its tables by their names.
+fn forget_lost_origins(written: &mut Written, changed: &[TableName]) {
+    for table in changed {
+        let columns = written.relations.get(&table.to_string()).map(|relation| relation.columns.0.clone());
+        let has_column = |name: &str| columns.as_ref().is_some_and(|columns| columns.index_of(name).is_ok());
+        for relation in written.relations.values_mut().filter(|relation| relation.query.is_none()) {
+            relation.lineage.tables.retain(|input| input != table || columns.is_some());
+            relation.lineage.columns.retain(|_, origins| {
+                origins.retain(|origin| origin.table != *table || has_column(&origin.column));
+                !origins.is_empty()
+            });
         }
     }
 }

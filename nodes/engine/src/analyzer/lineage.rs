@@ -1,12 +1,17 @@
 //! Follows the columns of a bound plan down to the columns of tables that their values are computed from. Columns that
-//! only select, join or sort rows are no origins.
+//! only select, join or sort the rows of a query are no origins.
+
+use std::iter::successors;
 
 use datafusion::{
     common::{
-        DFSchema, Result,
+        Column, DFSchema, Result,
         tree_node::{TreeNode, TreeNodeRecursion},
     },
-    logical_expr::{Distinct, Expr, ExprSchemable, JoinType, LogicalPlan, TableScan, utils::grouping_set_to_exprlist},
+    logical_expr::{
+        Distinct, Expr, ExprSchemable, JoinType, LogicalPlan, RecursiveQuery, TableScan,
+        utils::grouping_set_to_exprlist,
+    },
 };
 use greylag_protocol::lineage::{ColumnOrigin, Derivation, Origins, QueryLineage};
 
@@ -19,10 +24,24 @@ use crate::{
     sql::semantics::names::as_written,
 };
 
+/// Columns that a part of a plan can name besides those of its inputs.
+struct Scope<'a> {
+    names: Names<'a>,
+    columns: &'a [Origins],
+    outer: Option<&'a Scope<'a>>,
+}
+
+enum Names<'a> {
+    /// The columns of the query around a subquery, or of the left side of a lateral join.
+    Outer(&'a DFSchema),
+    /// The name under which a recursive query reads its own rows.
+    WorkTable(&'a str),
+}
+
 pub(crate) fn trace_lineage(plan: &LogicalPlan) -> Result<QueryLineage> {
     let mut lineage = QueryLineage::default();
     lineage.names = plan.schema().fields().iter().map(|field| as_written(field).name().clone()).collect();
-    lineage.columns = trace_columns(plan)?;
+    lineage.columns = trace_columns(plan, None)?;
     lineage.is_copy = is_copy(plan);
     lineage.literals = (0..lineage.names.len()).filter(|column| is_literal(plan, *column)).collect();
     lineage.selects_by_chance = selects_by_chance(plan)?;
@@ -83,14 +102,15 @@ fn note_tables(plan: &LogicalPlan, lineage: &mut QueryLineage) -> Result<()> {
     Ok(())
 }
 
-fn trace_columns(plan: &LogicalPlan) -> Result<Vec<Origins>> {
-    let inputs: Vec<Vec<Origins>> = plan.inputs().into_iter().map(trace_columns).collect::<Result<_>>()?;
+fn trace_columns(plan: &LogicalPlan, outer: Option<&Scope<'_>>) -> Result<Vec<Origins>> {
+    let inputs = trace_inputs(plan, outer)?;
     let below = inputs.first().map_or(&[][..], Vec::as_slice);
     let trace_all = |values: Vec<&Expr>, input: &LogicalPlan| -> Result<Vec<Origins>> {
-        values.into_iter().map(|value| trace_value(value, input.schema(), below)).collect()
+        values.into_iter().map(|value| trace_value(value, input.schema(), below, outer)).collect()
     };
     let mut columns = match plan {
-        LogicalPlan::TableScan(scan) => trace_scan(scan)?,
+        LogicalPlan::TableScan(scan) => trace_scan(scan, outer)?,
+        LogicalPlan::Values(values) => trace_rows(&values.values, outer)?,
         LogicalPlan::Projection(projection) => trace_all(projection.expr.iter().collect(), &projection.input)?,
         LogicalPlan::Distinct(Distinct::On(first)) => trace_all(first.select_expr.iter().collect(), &first.input)?,
         LogicalPlan::Aggregate(aggregate) => {
@@ -118,7 +138,7 @@ fn trace_columns(plan: &LogicalPlan) -> Result<Vec<Origins>> {
             };
             unnest.dependency_indices.iter().map(trace_one).collect()
         }
-        LogicalPlan::Subquery(subquery) => trace_columns(&subquery.subquery)?,
+        LogicalPlan::Subquery(subquery) => trace_columns(&subquery.subquery, outer)?,
         // Each column of the other nodes has the values that their inputs have at its position.
         _ => {
             let unite = |at: usize| inputs.iter().filter_map(|input| input.get(at)).flatten().cloned().collect();
@@ -129,25 +149,71 @@ fn trace_columns(plan: &LogicalPlan) -> Result<Vec<Origins>> {
     Ok(columns)
 }
 
-fn trace_scan(scan: &TableScan) -> Result<Vec<Origins>> {
-    if let Some(governed) = scan.source.get_logical_plan() {
-        return trace_columns(&governed);
+fn trace_inputs(plan: &LogicalPlan, outer: Option<&Scope<'_>>) -> Result<Vec<Vec<Origins>>> {
+    match plan {
+        LogicalPlan::Join(join) => {
+            let left = trace_columns(&join.left, outer)?;
+            let scope = Scope { names: Names::Outer(join.left.schema()), columns: &left, outer };
+            let right = trace_columns(&join.right, Some(&scope))?;
+            Ok(vec![left, right])
+        }
+        LogicalPlan::RecursiveQuery(query) => Ok(vec![trace_recursion(query, outer)?]),
+        _ => plan.inputs().into_iter().map(|input| trace_columns(input, outer)).collect(),
     }
-    let Some(table) = SourceTable::of(scan.source.as_ref()) else { return Ok(Vec::new()) };
+}
+
+/// Each round can move values to other columns, so rounds are traced until one adds no origin.
+fn trace_recursion(query: &RecursiveQuery, outer: Option<&Scope<'_>>) -> Result<Vec<Origins>> {
+    let mut columns = trace_columns(&query.static_term, outer)?;
+    loop {
+        let scope = Scope { names: Names::WorkTable(&query.name), columns: &columns, outer };
+        let next = trace_columns(&query.recursive_term, Some(&scope))?;
+        if next.iter().zip(&columns).all(|(new, known)| new.is_subset(known)) {
+            return Ok(columns);
+        }
+        columns.iter_mut().zip(next).for_each(|(known, new)| known.extend(new));
+    }
+}
+
+/// The rows of `VALUES` can have subqueries, and columns of an outer query.
+fn trace_rows(rows: &[Vec<Expr>], outer: Option<&Scope<'_>>) -> Result<Vec<Origins>> {
+    let no_columns = DFSchema::empty();
+    let mut columns = vec![Origins::new(); rows.first().map_or(0, Vec::len)];
+    for row in rows {
+        for (origins, value) in columns.iter_mut().zip(row) {
+            origins.extend(trace_value(value, &no_columns, &[], outer)?);
+        }
+    }
+    Ok(columns)
+}
+
+fn trace_scan(scan: &TableScan, outer: Option<&Scope<'_>>) -> Result<Vec<Origins>> {
+    if let Some(governed) = scan.source.get_logical_plan() {
+        return trace_columns(&governed, None);
+    }
+    let Some(table) = SourceTable::of(scan.source.as_ref()) else {
+        let is_own =
+            |scope: &&Scope<'_>| matches!(scope.names, Names::WorkTable(name) if name == scan.table_name.table());
+        return Ok(walk_outward(outer).find(is_own).map(|scope| scope.columns.to_vec()).unwrap_or_default());
+    };
     let name = name_table(table.source(), table.table());
     let fields = scan.projected_schema.fields().iter();
     Ok(fields.map(|field| [ColumnOrigin::new(name.clone(), field.name(), Derivation::Copied)].into()).collect())
 }
 
-fn trace_value(value: &Expr, schema: &DFSchema, columns: &[Origins]) -> Result<Origins> {
+fn trace_value(value: &Expr, schema: &DFSchema, columns: &[Origins], outer: Option<&Scope<'_>>) -> Result<Origins> {
     let step = find_derivation(value, schema);
+    let scope = Scope { names: Names::Outer(schema), columns, outer };
     let mut origins = Origins::new();
     value.apply(|part| {
         match part {
             Expr::Column(column) => {
                 origins.extend(derive_all(schema.maybe_index_of_column(column).and_then(|at| columns.get(at)), step));
             }
-            Expr::ScalarSubquery(query) => origins.extend(derive_all(trace_columns(&query.subquery)?.first(), step)),
+            Expr::OuterReferenceColumn(_, column) => origins.extend(derive_all(find_outer(column, outer), step)),
+            Expr::ScalarSubquery(query) => {
+                origins.extend(derive_all(trace_columns(&query.subquery, Some(&scope))?.first(), step));
+            }
             _ => {}
         }
         Ok(TreeNodeRecursion::Continue)
@@ -155,10 +221,21 @@ fn trace_value(value: &Expr, schema: &DFSchema, columns: &[Origins]) -> Result<O
     Ok(origins)
 }
 
+fn find_outer<'a>(column: &Column, outer: Option<&'a Scope<'a>>) -> Option<&'a Origins> {
+    walk_outward(outer).find_map(|scope| match scope.names {
+        Names::Outer(schema) => scope.columns.get(schema.maybe_index_of_column(column)?),
+        Names::WorkTable(_) => None,
+    })
+}
+
+fn walk_outward<'a>(innermost: Option<&'a Scope<'a>>) -> impl Iterator<Item = &'a Scope<'a>> {
+    successors(innermost, |scope| scope.outer)
+}
+
 fn find_derivation(value: &Expr, schema: &DFSchema) -> Derivation {
     match value {
         Expr::Alias(alias) => find_derivation(&alias.expr, schema),
-        Expr::Column(_) | Expr::ScalarSubquery(_) => Derivation::Copied,
+        Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::ScalarSubquery(_) => Derivation::Copied,
         Expr::AggregateFunction(_) => Derivation::Aggregated,
         Expr::Cast(cast) => {
             let to = cast.field.data_type();
