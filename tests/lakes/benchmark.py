@@ -6,6 +6,7 @@ It starts a PostgreSQL of its own, and needs the packages of `requirements.txt`.
 """
 
 import argparse
+import math
 import random
 import statistics
 import sys
@@ -93,6 +94,7 @@ def measure_following(bench: Bench, rows: int, seconds: int) -> None:
     try:
         for tenth in range(1, 11):
             end = time.monotonic() + seconds / 10
+            earlier_count = len(lags)
             while time.monotonic() < end:
                 newest = int(str(bench.read_value(f"SELECT max(id) FROM views.copy WHERE id >= {newest}")))
                 visible = (newest - rows) // (CHANGES_PER_TRANSACTION // 2)
@@ -101,7 +103,8 @@ def measure_following(bench: Bench, rows: int, seconds: int) -> None:
             files = [file.stat().st_size for file in (bench.folder / "marts/copy").rglob("*") if file.is_file()]
             memory = bench.node.measure_peak_bytes() >> 20
             print(
-                f"  {tenth * seconds // 10} s: {len(files)} files of {sum(files) >> 20} MiB, peak memory {memory} MiB"
+                f"  {tenth * seconds // 10} s: {len(files)} files of {sum(files) >> 20} MiB, peak memory {memory} MiB, "
+                f"longest lag {max(lags[earlier_count:], default=math.inf):.2f} s"
             )
     finally:
         stopped.set()
