@@ -9,6 +9,8 @@ import pytest
 from mesh import ROOT, Mesh
 from servers import Collector, ScriptedModel
 
+pytest_plugins = ["long_runs"]
+
 CLINIC = ROOT / "config/clinic"
 PRINCIPALS = {
     "user:berta": ["--role", "doctor", "--attr", "ward=north"],

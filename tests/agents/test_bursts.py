@@ -5,6 +5,8 @@ import json
 import resource
 import time
 
+import pytest
+
 AGENTS, LOOK_UPS_EACH = 1000, 5
 GROWTH_BYTES_MAX = 1 << 30
 
@@ -25,6 +27,7 @@ async def send(node, token, sql):
     return asyncio.create_task(receive())
 
 
+@pytest.mark.long
 def test_5000_look_ups_of_1000_agents_are_answered_while_another_is_served(mesh):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     tokens = [mesh.sign(f"a{n}", kind="agent", organisation="swarm", roles=["shopper"]) for n in range(AGENTS)]

@@ -12,6 +12,8 @@ from issuers import Issuers
 from mesh import Mesh, filter_by_region, permit, policy, source
 from postgres import Database
 
+pytest_plugins = ["long_runs"]
+
 
 def pytest_addoption(parser):
     parser.addoption("--binary", type=Path, help="the `greylag` program")

@@ -262,6 +262,7 @@ def test_the_cache_keeps_roles_apart_and_follows_a_revoke(mesh, clinic):
 
 
 @pytest.mark.parametrize("way", ["exported", "one_connection", "pooler", "workers", "local"])
+@pytest.mark.sampled(2)
 def test_connections_and_snapshots_carry_no_role_over(mesh, way):
     options = {"connections_max": 1} if way == "one_connection" else {}
     if way == "pooler":

@@ -27,6 +27,7 @@ STORED = {"source": "marts"}
         ("widened", "ALTER TABLE t ADD more text; DELETE FROM t", "t", "note", True),
     ],
 )
+@pytest.mark.sampled(3)
 def test_a_mask_that_follows_its_column(mesh, database, analyst, name, change, table, column, is_served):
     connection, url = database
     connection.execute(f"DROP SCHEMA IF EXISTS {name} CASCADE; CREATE SCHEMA {name}; SET search_path = {name}")
@@ -60,6 +61,7 @@ def test_a_mask_that_follows_its_column(mesh, database, analyst, name, change, t
 @pytest.mark.parametrize("is_shared", [False, True])
 @pytest.mark.parametrize("is_chained", [False, True])
 @pytest.mark.parametrize(("column", "expected"), [("ssn", "abc"), ("'none' AS ssn", "none")])
+@pytest.mark.sampled(3)
 def test_a_mask_that_a_view_below_has_made_needless(mesh, analyst, tmp_path, is_shared, is_chained, column, expected):
     (tmp_path / "people.csv").write_text("ssn\nabc\n")
     daily = STORED | {"refresh_every": "1 day"}

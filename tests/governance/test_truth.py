@@ -49,6 +49,7 @@ def is_explained_as_permitted(mesh, principal, sql):
 
 
 @pytest.mark.parametrize("seed", range(12))
+@pytest.mark.sampled(3)
 def test_access_why_marks_and_audit_agree_with_statements(mesh, stored, seed):
     dice = random.Random(seed)
     mesh.apply(permit("dice", "dice.*.*", dice.choice(SCOPES)), *(draw_policy(dice, f"dice-{n}") for n in range(4)))

@@ -151,6 +151,7 @@ def test_the_owners_restrictions_are_reported_and_outlast_an_export(mesh, analys
     ],
 )
 @pytest.mark.usefixtures("lower_views")
+@pytest.mark.sampled(5)
 def test_a_hidden_column_changes_the_meaning_of_no_view(mesh, analyst, name, sql, ends):
     owner = mesh.issue_token(name, "--role", "admin")
     share(mesh, f"v_{name}", sql, view(f"p_{name}", sql), token=owner)
@@ -220,6 +221,7 @@ def test_a_column_that_is_hidden_from_the_scheduler_changes_no_stored_rows(mesh)
         ("SELECT id, unnest(ARRAY[code]) AS region FROM payroll.salaries", "code", True),
     ],
 )
+@pytest.mark.sampled(5)
 def test_a_mask_below_a_view_switches_no_forbid_on_it_off(mesh, analyst, how, sql, masked, is_refused):
     condition = 'when { resource has region && resource.region == "south" }'
     rows = policy(
@@ -339,6 +341,7 @@ def test_no_condition_of_the_reader_reaches_the_source(mesh, analyst):
 @pytest.mark.parametrize(
     ("named", "is_stored"), [("greylag.views", False), ("greylag.views", True), ("marts.main", True)]
 )
+@pytest.mark.sampled(2)
 def test_policies_on_a_view_hold_under_both_its_names(mesh, named, is_stored):
     name = f"{named[0]}_named_{int(is_stored)}"
     mesh.apply(

@@ -12,6 +12,8 @@ from places import Bucket, Disk, Place
 from proxy import Proxy
 from store import Store
 
+pytest_plugins = ["long_runs"]
+
 # The writing libraries must not look for a cloud, use the caller's account, or go through a proxy.
 for variable in list(os.environ):
     if variable.upper().startswith(("AWS_", "PYICEBERG_")) or variable.upper().endswith("_PROXY"):
@@ -24,16 +26,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--binary", type=Path, help="the `greylag` program")
     parser.addoption("--weed", type=Path, help="the program of SeaweedFS; without it, tests of the store are skipped")
     parser.addoption("--azurite", help="the program of Azure's emulator; without it, its test is skipped")
-    parser.addoption("--long", action="store_true", help="also run the tests with very many files, rows or events")
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "long: the test runs only with --long")
-
-
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    if item.get_closest_marker("long") and not item.config.getoption("long"):
-        pytest.skip("it runs with --long")
 
 
 @pytest.hookimpl(trylast=True)

@@ -27,6 +27,8 @@ from proxy import Proxy
 from samples import generate_sales
 from writers import to_parquet
 
+pytestmark = pytest.mark.sampled(6)
+
 
 @pytest.fixture(scope="module")
 def tables(mesh, place):

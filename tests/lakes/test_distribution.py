@@ -8,6 +8,8 @@ import pytest
 
 from mesh import Mesh, Source
 
+pytestmark = pytest.mark.long
+
 FACTS = 1_000_000
 KEYS = 250_000
 MORE_NOISE = ["noise2", "noise3", "noise4"]

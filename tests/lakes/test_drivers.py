@@ -7,6 +7,8 @@ import pytest
 
 from mesh import Source
 
+pytestmark = pytest.mark.sampled(4)
+
 TABLES = r"""
 DROP SCHEMA IF EXISTS driven CASCADE; CREATE SCHEMA driven; SET search_path = driven; SET TIME ZONE 'UTC';
 CREATE TYPE mood AS ENUM ('sad', 'ok', 'glad');
@@ -105,6 +107,7 @@ def test_a_partition_shows_no_more_than_its_table(mesh):
 
 
 @pytest.mark.parametrize("driven", ["postgres", pytest.param("odbc", marks=pytest.mark.long)], indirect=True)
+@pytest.mark.long
 def test_the_check_of_the_source_finds_no_difference(mesh):
     report = mesh.run("source", "check", "driven", "--max-rows", "100")
     assert "more rows than --max-rows" in report

@@ -6,6 +6,8 @@ import duckdb
 import psycopg
 import pytest
 
+pytestmark = pytest.mark.sampled(2)
+
 ROWS = 30_000
 # Each column is a key of another type or spread. `near` repeats in runs, as dates do in a table of sales.
 COLUMNS = """id, (hash(id) % 2000)::integer AS small, nullif(id // 15, 7) AS near,

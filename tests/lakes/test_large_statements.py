@@ -10,6 +10,8 @@ from pathlib import Path
 import duckdb
 import pytest
 
+pytestmark = pytest.mark.sampled(1)
+
 MIB = 1 << 20
 # docs/memory.md says to reserve this much beside the limit.
 RESERVED_BYTES = 256 * MIB

@@ -14,6 +14,8 @@ from manual import list_examples
 from mesh import STATEMENT_SECONDS, Mesh, Refusal, Source
 from processes import wait_for
 
+pytestmark = pytest.mark.sampled(1)
+
 ROWS = 100_000
 FACTS = f"SELECT id, id % 40 AS kind, md5(id::text) AS name FROM range({ROWS}) AS numbers(id)"
 POLICIES = """

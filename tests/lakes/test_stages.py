@@ -22,6 +22,8 @@ from mesh import STATEMENT_SECONDS, Mesh, Source
 from processes import wait_for
 from store import BUCKET, KEY_VARIABLE, SECRET_VARIABLE
 
+pytestmark = pytest.mark.long
+
 KINDS = 40
 FACTS = f"SELECT id, id % {KINDS} AS kind, 'confidential ' || md5(id::text) AS secret FROM range(200000) AS numbers(id)"
 ITEMS = [{"kind": kind} for kind in range(KINDS)]
@@ -240,7 +242,6 @@ def test_a_coordinator_that_stops_deletes_its_objects(scene, store):
         assert not left
 
 
-@pytest.mark.long
 @only_store
 def test_a_stalled_store_is_given_up(scene, store):
     store.send_signal(signal.SIGSTOP)

@@ -19,6 +19,8 @@ from proxy import Proxy
 from store import BUCKET, SECRET, WRITER
 from writers import to_csv, to_parquet
 
+pytestmark = pytest.mark.sampled(40)
+
 # Other options work on the bytes of a file, wherever it lies.
 CASES = [case for case in LAYOUTS + EXPORTS if not case.options or {"path", "ignore"} & set(case.options)]
 EVENTS, OTHER_EVENTS = generate_events(1), generate_events(2)

@@ -12,6 +12,8 @@ from manual import list_examples
 from mesh import Mesh, Refusal, Source
 from processes import HOST
 
+pytestmark = pytest.mark.sampled(1)
+
 VALUES = {
     "n BIGINT": ["0", "-1", "7", "9223372036854775807", "-9223372036854775807"],
     "i INTEGER": ["0", "1", "2", "2147483647"],

@@ -12,6 +12,8 @@ from mesh import Mesh, Source
 from places import Disk
 from writers import to_parquet
 
+pytestmark = pytest.mark.sampled(1)
+
 TABLES = {"broad.main.text": 10_000, "broad.main.packed": 600, "broaddb.broad.t": 1_600}
 READER = 'principal in Role::"broad"'
 
