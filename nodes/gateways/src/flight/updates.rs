@@ -62,7 +62,10 @@ pub(super) async fn run_at_once(
 
 /// Returns the result for a ticket of [`run_at_once`], and `None` for any other.
 pub(super) fn repeat_tag(ticket: &Any) -> Option<Result<FlightStream>> {
-    let tag = str::from_utf8(&ticket.value).ok().filter(|_| ticket.type_url == TAG_TYPE)?;
+    if ticket.type_url != TAG_TYPE {
+        return None;
+    }
+    let tag = str::from_utf8(&ticket.value).ok()?;
     Some(build_result(tag).and_then(results::one))
 }
 
