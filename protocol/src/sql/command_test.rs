@@ -162,6 +162,13 @@ fn refuses_invalid_and_unsupported_commands() {
         (Coordinator, "KILL QUERY 5", ErrorCode::Syntax),
         (Coordinator, "CREATE VIEW v SELECT 1", ErrorCode::Syntax),
         (Coordinator, "CREATE VIEW v MEASURES (a AS sum(b) AS SELECT 1", ErrorCode::Syntax),
+        (Coordinator, "CREATE VIEW v MEASURES (a AS sum(b), a AS min(b)) AS SELECT 1", ErrorCode::Syntax),
+        (
+            Coordinator,
+            "CREATE MATERIALIZED VIEW v REFRESH AT '06:00' REFRESH AT '18:00' AS SELECT 1",
+            ErrorCode::Syntax,
+        ),
+        (Coordinator, "CREATE MATERIALIZED VIEW v UNIQUE KEY (a) IN m UNIQUE KEY (b) AS SELECT 1", ErrorCode::Syntax),
         (Coordinator, "CREATE SOURCE a WITH ()", ErrorCode::Syntax),
         (Coordinator, "DROP VIEW", ErrorCode::Syntax),
         (Coordinator, "DROP VIEW a, b", ErrorCode::Syntax),

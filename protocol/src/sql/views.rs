@@ -1,6 +1,6 @@
 //! Parses the declaration of a view, from its name on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     tokens::Token,
@@ -116,40 +116,60 @@ fn find_query_end(mut words: Words<'_>) -> Result<usize> {
 
 fn read_materialization(words: &mut Words<'_>) -> Result<Materialization> {
     let mut found = Materialization::default();
-    loop {
-        if words.take_keyword("in") {
-            found.source = words.read_name("the name of a writable source")?;
-        } else if words.take_keywords(&["refresh", "at"]) {
-            found.refresh_at = read_times(words)?;
-        } else if words.take_keyword("refresh") {
-            let begin = words.take_keyword_end("every").ok_or_else(|| words.report_expected("EVERY or AT"))?;
-            let refuse = || MeshError::syntax(format!("what follows REFRESH EVERY must be {DURATION_FORM}"));
-            found.every_ms = Some(read_amount(words, begin, parse_duration).ok_or_else(refuse)?.as_millis() as u64);
-        } else if words.take_keywords(&["time", "zone"]) {
-            // UTC is noted too, so that the session's zone does not take its place.
-            found.time_zone = Some(read_zone(words)?.write_label());
-        } else if words.take_keyword("incremental") {
-            words.expect_keyword("by")?;
-            found.incremental_by = Some(words.read_name("the name of a column")?);
-        } else if words.take_keyword("look") {
-            let begin = words.take_keyword_end("back").ok_or_else(|| words.report_expected("BACK"))?;
-            let refuse = || MeshError::syntax(format!("what follows LOOK BACK must be {}", LookBack::FORM));
-            found.look_back = Some(read_amount(words, begin, LookBack::parse).ok_or_else(refuse)?);
-        } else if words.take_keywords(&["unique", "key"]) {
-            found.unique_key = words.read_columns()?;
-        } else if words.take_keywords(&["partition", "by"]) {
-            found.partition_by = words.read_columns()?;
-        } else if words.take_keyword("follow") {
-            found.following = Some(read_following(words)?);
-        } else if words.take_keyword("usable") {
-            let begin = words.take_keyword_end("within").ok_or_else(|| words.report_expected("WITHIN"))?;
-            let refuse = || MeshError::syntax(format!("what follows USABLE WITHIN must be {DURATION_FORM}"));
-            let age = read_amount(words, begin, parse_duration).ok_or_else(refuse)?;
-            found.usable_within_ms = Some(age.as_millis() as u64);
-        } else {
-            return Ok(found);
+    let mut clauses = BTreeSet::new();
+    while let Some(clause) = read_clause(words, &mut found)? {
+        if !clauses.insert(clause) {
+            return Err(MeshError::syntax(format!("the view has {clause} twice; write it once")));
         }
     }
+    Ok(found)
+}
+
+/// Reads the next clause into `found`, and returns its keywords. It is `None` if no clause comes next.
+fn read_clause(words: &mut Words<'_>, found: &mut Materialization) -> Result<Option<&'static str>> {
+    let clause = if words.take_keyword("in") {
+        found.source = words.read_name("the name of a writable source")?;
+        "IN"
+    } else if words.take_keywords(&["refresh", "at"]) {
+        found.refresh_at = read_times(words)?;
+        "REFRESH AT"
+    } else if words.take_keyword("refresh") {
+        let begin = words.take_keyword_end("every").ok_or_else(|| words.report_expected("EVERY or AT"))?;
+        let refuse = || MeshError::syntax(format!("what follows REFRESH EVERY must be {DURATION_FORM}"));
+        found.every_ms = Some(read_amount(words, begin, parse_duration).ok_or_else(refuse)?.as_millis() as u64);
+        "REFRESH EVERY"
+    } else if words.take_keywords(&["time", "zone"]) {
+        // UTC is noted too, so that the session's zone does not take its place.
+        found.time_zone = Some(read_zone(words)?.write_label());
+        "TIME ZONE"
+    } else if words.take_keyword("incremental") {
+        words.expect_keyword("by")?;
+        found.incremental_by = Some(words.read_name("the name of a column")?);
+        "INCREMENTAL BY"
+    } else if words.take_keyword("look") {
+        let begin = words.take_keyword_end("back").ok_or_else(|| words.report_expected("BACK"))?;
+        let refuse = || MeshError::syntax(format!("what follows LOOK BACK must be {}", LookBack::FORM));
+        found.look_back = Some(read_amount(words, begin, LookBack::parse).ok_or_else(refuse)?);
+        "LOOK BACK"
+    } else if words.take_keywords(&["unique", "key"]) {
+        found.unique_key = words.read_columns()?;
+        "UNIQUE KEY"
+    } else if words.take_keywords(&["partition", "by"]) {
+        found.partition_by = words.read_columns()?;
+        "PARTITION BY"
+    } else if words.take_keyword("follow") {
+        found.following = Some(read_following(words)?);
+        "FOLLOW"
+    } else if words.take_keyword("usable") {
+        let begin = words.take_keyword_end("within").ok_or_else(|| words.report_expected("WITHIN"))?;
+        let refuse = || MeshError::syntax(format!("what follows USABLE WITHIN must be {DURATION_FORM}"));
+        let age = read_amount(words, begin, parse_duration).ok_or_else(refuse)?;
+        found.usable_within_ms = Some(age.as_millis() as u64);
+        "USABLE WITHIN"
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(clause))
 }
 
 /// `[MAX WAL '2GB']`
@@ -204,6 +224,9 @@ fn read_measures(words: &mut Words<'_>) -> Result<BTreeMap<String, String>> {
             let name = words.read_name("the name of a measure")?;
             let Some(begin) = words.take_keyword_end("as") else { break };
             let Some((separator, end)) = skip_list_item(words) else { break };
+            if measures.contains_key(&name) {
+                return Err(MeshError::syntax(format!("the view has the measure `{name}` twice; rename one of them")));
+            }
             measures.insert(name, words.sql[begin..end].trim().to_owned());
             if separator == ')' {
                 return Ok(measures);
