@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    lineage::Lineage,
+    lineage::{ColumnOrigin, Lineage},
     messages::write::STAGED_AGE_MAX,
     name::TableName,
+    schema::WireSchema,
     state::{Changes, ControlState, EndedCommit, Folder, MAIN_SCHEMA, PendingCommit, Relation, WriteCommand, Written},
 };
 use uuid::Uuid;
@@ -283,16 +284,24 @@ fn publish_names(state: &mut ControlState, changes: Changes, now_unix_ms: u64) {
 /// Removes the origins that no longer exist in these relations, because their names may be given to others. A view keeps
 /// its origins, since it finds its tables by their names.
 fn forget_lost_origins(written: &mut Written, changed: &[TableName]) {
-    for table in changed {
-        let columns = written.relations.get(&table.to_string()).map(|relation| relation.columns.0.clone());
-        let has_column = |name: &str| columns.as_ref().is_some_and(|columns| columns.index_of(name).is_ok());
-        for relation in written.relations.values_mut().filter(|relation| relation.query.is_none()) {
-            relation.lineage.tables.retain(|input| input != table || columns.is_some());
-            relation.lineage.columns.retain(|_, origins| {
-                origins.retain(|origin| origin.table != *table || has_column(&origin.column));
-                !origins.is_empty()
-            });
-        }
+    if changed.is_empty() {
+        return;
+    }
+    let find_columns = |table: &TableName| Some(written.relations.get(&table.to_string())?.columns.clone());
+    // A name that has ended has no columns.
+    let remaining: BTreeMap<&TableName, Option<WireSchema>> =
+        changed.iter().map(|table| (table, find_columns(table))).collect();
+    let exists = |origin: &ColumnOrigin| match remaining.get(&origin.table) {
+        Some(Some(columns)) => columns.0.index_of(&origin.column).is_ok(),
+        Some(None) => false,
+        None => true,
+    };
+    for relation in written.relations.values_mut().filter(|relation| relation.query.is_none()) {
+        relation.lineage.tables.retain(|input| !matches!(remaining.get(input), Some(None)));
+        relation.lineage.columns.retain(|_, origins| {
+            origins.retain(exists);
+            !origins.is_empty()
+        });
     }
 }
 
