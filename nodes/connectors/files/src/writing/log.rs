@@ -138,10 +138,13 @@ impl TableLog {
     pub(super) async fn create_commit(&self, number: u64, actions: String) -> Result<TableVersion> {
         self.folder.create_file(name_commit(number), actions.into()).await?;
         // Reading the latest version spares the next step a replay. Another writer may have committed since.
-        match self.read_latest().await {
-            Ok(Some(latest)) if latest.version.number == number => Ok(latest),
-            _ => self.read_version(number).await,
+        if self.folder.context.replayed.has_table(self)
+            && let Ok(Some(latest)) = self.read_latest().await
+            && latest.version.number == number
+        {
+            return Ok(latest);
         }
+        self.read_version(number).await
     }
 
     /// Writes the content of a commit file. Fails with GL3003 if the table's features do not allow the commit.

@@ -28,6 +28,11 @@ struct Replayed {
 }
 
 impl ReplayedVersions {
+    /// Returns whether any version of the table is remembered.
+    pub(super) fn has_table(&self, log: &TableLog) -> bool {
+        self.0.lock().iter().any(|known| known.folder == log.folder.path)
+    }
+
     /// `listing` has the names and stamps of the log's files.
     pub(super) fn find(&self, log: &TableLog, listing: &[(String, u128)]) -> Option<TableVersion> {
         let listing_stamp = combine_stamps(listing);
