@@ -24,5 +24,6 @@ mod session;
 pub mod tls;
 mod tools;
 pub mod wide_decimals;
+mod writes;
 
 pub use greylag_protocol::text::csv;

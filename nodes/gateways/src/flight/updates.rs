@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray};
+use arrow::array::{ArrayRef, RecordBatch, StringArray};
 use arrow_flight::{FlightDescriptor, FlightEndpoint, FlightInfo, Ticket, sql::Any};
-use futures::TryStreamExt;
 use greylag_protocol::{
     MeshError, Result,
     statement::{Session, StatementService},
@@ -16,6 +15,7 @@ use super::{
     messages::{announce_schema, schema_message},
     results::{self, FlightStream},
 };
+use crate::writes::run_write;
 
 /// The type of a ticket that contains the tag of a statement which has run. It gives no rights, so it is not sealed.
 const TAG_TYPE: &str = "type.greylag/WriteTag";
@@ -30,7 +30,7 @@ pub(super) async fn run(
     parameters: Option<RecordBatch>,
 ) -> Result<i64> {
     let Some(values) = parameters.as_ref().filter(|values| values.num_rows() != 1) else {
-        return Ok(count_rows(&write(service, session, sql, parameters).await?));
+        return Ok(count_rows(&run_write(service, session, sql, parameters).await?));
     };
     if values.num_rows() > VALUE_ROWS_MAX {
         let message = format!("an update takes at most {VALUE_ROWS_MAX} rows of values; put several into one VALUES");
@@ -53,7 +53,7 @@ pub(super) async fn run_at_once(
     parameters: Option<RecordBatch>,
     descriptor: FlightDescriptor,
 ) -> Result<FlightInfo> {
-    let tag = write(service, session, sql, parameters).await?;
+    let tag = run_write(service, session, sql, parameters).await?;
     let schema = announce_schema(schema_message(&build_result(&tag)?.schema())?, &session.options)?;
     let ticket = Ticket::new(Any { type_url: TAG_TYPE.to_owned(), value: tag.into() }.encode_to_vec());
     let endpoint = FlightEndpoint::new().with_ticket(ticket);
@@ -72,22 +72,10 @@ pub(super) fn repeat_tag(ticket: &Any) -> Option<Result<FlightStream>> {
 async fn write_each(service: &dyn StatementService, session: &Session, sql: &str, values: &RecordBatch) -> Result<i64> {
     let mut count = 0;
     for row in 0..values.num_rows() {
-        count += count_rows(&write(service, session, sql, Some(values.slice(row, 1))).await?);
+        count += count_rows(&run_write(service, session, sql, Some(values.slice(row, 1))).await?);
     }
     service.commit_writes(session).await?;
     Ok(count)
-}
-
-/// Returns the statement's tag.
-async fn write(
-    service: &dyn StatementService,
-    session: &Session,
-    sql: &str,
-    parameters: Option<RecordBatch>,
-) -> Result<String> {
-    let batches: Vec<RecordBatch> = service.execute(session, sql, parameters).await?.batches.try_collect().await?;
-    let tags = batches.first().and_then(|batch| batch.columns().first()?.as_string_opt::<i32>());
-    Ok(tags.and_then(|tags| tags.iter().flatten().next()).unwrap_or_default().to_owned())
 }
 
 /// Returns the number at the end of a tag, or 0 if it has none.

@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{AsArray, RecordBatch};
-use futures::TryStreamExt;
+use arrow::array::RecordBatch;
 use greylag_protocol::{ErrorCode, MeshError};
 use pgwire::messages::response::CommandComplete;
 
@@ -15,7 +14,7 @@ use super::{
     rows::Stop,
     settings::{DEFAULT_READ_ONLY, READ_ONLY},
 };
-use crate::identity::Need;
+use crate::{identity::Need, writes::run_write};
 
 impl Backend {
     /// Runs a statement that writes, and sends its tag.
@@ -25,12 +24,7 @@ impl Backend {
         }
         let session = self.session(Need::QUERY, None).await?;
         let service = self.front.service.clone();
-        let writing = async {
-            let batches: Vec<RecordBatch> =
-                service.execute(&session, sql, parameters).await?.batches.try_collect().await?;
-            let texts = batches.first().and_then(|batch| batch.columns().first()?.as_string_opt::<i32>());
-            Ok(texts.and_then(|texts| texts.iter().flatten().next()).unwrap_or_default().to_owned())
-        };
+        let writing = run_write(service.as_ref(), &session, sql, parameters);
         let tag = stop.or(&mut self.wire, writing).await?;
         self.wire.put(&CommandComplete::new(tag))
     }
