@@ -64,7 +64,7 @@ declare_table! {
 
 declare_table! {
     /// Each row is one promise of a [contract](contracts.md) that the reader manages, or whose table it may know of.
-    /// For a check or a metric, it must be allowed to see every value of that table.
+    /// For a check or a metric, it must be allowed to see every value of each table that this reads.
     CONTRACTS = "contracts";
 
     struct ContractsRow {
