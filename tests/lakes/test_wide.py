@@ -2,13 +2,15 @@
 
 import json
 import os
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
 import psycopg
 import pytest
 
-from mesh import Mesh, Source
+from launcher import TIMING
+from mesh import STATEMENT_SECONDS, Mesh, Source
 from places import Disk
 from writers import to_parquet
 
@@ -41,6 +43,18 @@ TAGS = {
     "broad-masked": [f"{name_column(at, 61)}*" for at in range(1, 10)]
     + [f"{name_column(at, 60)}*" for at in range(1, 10)],
 }
+
+
+@pytest.fixture(scope="module")
+def mesh(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mesh]:
+    """A decision takes time for each column and each policy. This mesh has no policies of other tests, and is patient."""
+    timing = re.sub(r"call_timeout_ms = \d+", f"call_timeout_ms = {STATEMENT_SECONDS * 1000}", TIMING)
+    mesh = Mesh(pytestconfig.getoption("binary"), tmp_path_factory.mktemp("wide"), timing=timing)
+    try:
+        mesh.start()
+        yield mesh
+    finally:
+        mesh.kill()
 
 
 @pytest.fixture(scope="module")
