@@ -95,7 +95,9 @@ def mesh(pytestconfig, tmp_path_factory, model, collector):
     endpoint = f'[model]\nurl = "{model.url}/v1"\nname = "scripted"\nkey = "env:SECRET"\nsteps_max = 4\n'
     racks = [endpoint + "tasks_max = 2\ntimeout_ms = 300000\n", endpoint + "timeout_ms = 1000\n", ""]
     traces = f'[traces]\nurl = "{collector.endpoint}"\nsample_one_in = 0\n'
-    mesh = Mesh(pytestconfig.getoption("binary"), tmp_path_factory.mktemp("mesh"), traces, racks)
+    # On a busy machine, all connections of a burst may be open before the first has authenticated.
+    shared = f"{traces}[limits]\nunauthenticated_connections_max = 4096\n"
+    mesh = Mesh(pytestconfig.getoption("binary"), tmp_path_factory.mktemp("mesh"), shared, racks)
     try:
         mesh.wait_until_formed()
         declare_clinic(mesh)

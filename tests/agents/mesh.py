@@ -14,13 +14,14 @@ from launcher import Member, find_ports, run_command, write_founding, write_join
 ROOT = Path(__file__).resolve().parents[2]
 PATIENCE = 120
 ISSUER = "https://issuer.test"
-# A busy machine must not look like a lost node.
+# A busy machine must not look like a lost node, nor like a client that does not authenticate.
 TIMING = """heartbeat_ms = 500
 election_ms_min = 3000
 election_ms_max = 5000
 keep_alive_ms = 1000
 idle_timeout_ms = 8000
 call_timeout_ms = 30000
+authentication_ms = 300000
 """
 GATEWAYS = ("flight", "postgres", "http", "mcp", "metrics")
 
