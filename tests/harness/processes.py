@@ -17,7 +17,10 @@ T = TypeVar("T")
 HOST = "127.0.0.1"
 # Far longer than anything takes on a busy machine. Only a failing test waits this long.
 PATIENCE_SECONDS = 90
-POLL_SECONDS = 0.05
+# A look often costs a statement, which slows down what is awaited. So the pauses grow with the time that has passed.
+POLL_SECONDS_MIN = 0.05
+POLL_SECONDS_MAX = 0.5
+POLL_SHARE = 0.2
 # Below the range from which Linux numbers outgoing connections, so none of them takes the port of a restarting server.
 PORTS = range(20_000, 32_000, 2)
 _unused_ports = random.sample(PORTS, len(PORTS))
@@ -47,18 +50,19 @@ def wait_for(
     condition: Callable[[], T | None],
     seconds: float = PATIENCE_SECONDS,
     tolerated: tuple[type[Exception], ...] = (OSError,),
-    poll_seconds: float = POLL_SECONDS,
+    poll_seconds: float | None = None,
 ) -> T:
     """The first true value of `condition`. A `tolerated` error means that a server is not ready yet."""
-    end = time.monotonic() + seconds
+    begin = time.monotonic()
     last: Exception | None = None
-    while time.monotonic() < end:
+    while (waited := time.monotonic() - begin) < seconds:
         try:
             if found := condition():
                 return found
         except tolerated as error:
             last = error
-        time.sleep(poll_seconds)
+        growing_seconds = min(max(waited * POLL_SHARE, POLL_SECONDS_MIN), POLL_SECONDS_MAX)
+        time.sleep(growing_seconds if poll_seconds is None else poll_seconds)
     raise TimeoutError(f"{what}: not within {seconds} s ({last})")
 
 
