@@ -4,6 +4,7 @@ stages. The data and the queries come from DuckDB's extension. This is a test of
 Usage: tpcds.py PATH_TO_GREYLAG [NUMBER ...]
 """
 
+import os
 import pathlib
 import pickle
 import sys
@@ -20,6 +21,7 @@ import judge
 # At this scale 82 queries return rows: ten more than at 0.01, and no fewer than at 0.1.
 SCALE = "0.03"
 QUERIES, WITH_ROWS_MIN, TABLES = 99, 80, 24
+DISTRIBUTIONS = ["never", "always"]
 
 
 @dataclass
@@ -69,12 +71,13 @@ def find_difference(query: Query, got: judge.Answer) -> str:
 
 
 def compare(started: node.Node, *numbers: int) -> None:
-    """Fails with every query that differs or is refused."""
+    """Fails with every query that differs or is refused. Only a long run, or one of chosen queries, has each twice."""
+    runs_both = bool(numbers or os.environ.get("GREYLAG_TEST_LONG"))
     differences = []
     for query in declare(started):
         if numbers and query.number not in numbers:
             continue
-        for distribution in ("never", "always"):
+        for distribution in DISTRIBUTIONS if runs_both else [DISTRIBUTIONS[query.number % 2]]:
             if difference := find_difference(query, ask(started, query.sql, distribution)):
                 differences.append(f"query {query.number}, distributed {distribution}: {difference[:600]}")
     assert not differences, "\n" + "\n".join(differences)
