@@ -21,7 +21,7 @@ election_ms_min = 1500
 election_ms_max = 2500
 keep_alive_ms = 800
 idle_timeout_ms = 4000
-call_timeout_ms = 30000
+call_timeout_ms = 80000
 """
 
 

@@ -86,6 +86,9 @@ class Process:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.STDOUT,
+                # Linux can share the processors between sessions. The threads that a node gives a lower priority then
+                # yield only to its other threads, as on a machine of its own, and not to all other tests.
+                start_new_session=True,
             )
 
     def wait_for(self, what: str, condition: Callable[[], T | None]) -> T:

@@ -64,12 +64,11 @@ class Source:
 
 
 class Mesh:
-    def __init__(self, binary: Path, folder: Path, tables: str = "", timing: str = TIMING) -> None:
-        """`tables` is TOML for the three founders, and `timing` for all nodes."""
+    def __init__(self, binary: Path, folder: Path, tables: str = "") -> None:
+        """`tables` is TOML for the three founders."""
         self._binary = binary
         self._folder = folder
         self._tables = tables
-        self._timing = timing
         self._ports = {
             "node-1": find_ports("flight", "http", "postgres", "metrics"),
             "node-2": find_ports(),
@@ -112,7 +111,7 @@ class Mesh:
     def _start_node(
         self, name: str, site: str, ports: Mapping[str, int], settings: str, variables: Mapping[str, str] | None = None
     ) -> None:
-        timing = self._timing + (f"transaction_age_ms = {SHORT_AGE_SECONDS * 1000}\n" if name == "node-3" else "")
+        timing = TIMING + (f"transaction_age_ms = {SHORT_AGE_SECONDS * 1000}\n" if name == "node-3" else "")
         settings += f'{timing}[labels]\nsite = "{site}"\n'
         keys = {KEY_VARIABLE: name, SECRET_VARIABLE: SECRET, **(variables or {})}
         self.nodes[name] = Member(self._binary, self._folder, name, ports, settings, keys)

@@ -2,15 +2,13 @@
 
 import json
 import os
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 
 import psycopg
 import pytest
 
-from launcher import TIMING
-from mesh import STATEMENT_SECONDS, Mesh, Source
+from mesh import Mesh, Source
 from places import Disk
 from writers import to_parquet
 
@@ -47,9 +45,8 @@ TAGS = {
 
 @pytest.fixture(scope="module")
 def mesh(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mesh]:
-    """A decision takes time for each column and each policy. This mesh has no policies of other tests, and is patient."""
-    timing = re.sub(r"call_timeout_ms = \d+", f"call_timeout_ms = {STATEMENT_SECONDS * 1000}", TIMING)
-    mesh = Mesh(pytestconfig.getoption("binary"), tmp_path_factory.mktemp("wide"), timing=timing)
+    """A decision takes time for each column and each policy. This mesh has no policies of other tests."""
+    mesh = Mesh(pytestconfig.getoption("binary"), tmp_path_factory.mktemp("wide"))
     try:
         mesh.start()
         yield mesh
